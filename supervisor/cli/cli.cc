@@ -351,6 +351,8 @@ CLI::App* add_restore(CLI::App& app, Parsed& p) {
     add_recover_option(*restore, p.run.rules.steering.recover);
     auto [save_to, save_every] = add_save_options(*restore, p.run.saves);
     restore->add_flag("--no-save", p.restore.stops_saving, "Do not go on saving")->excludes(save_to, save_every);
+    add_grace_option(*restore, p.run.grace_s);
+    add_richer_cpus_flag(*restore, p.run.allows_richer_cpus);
     add_insecure_flag(*restore, p);
     return restore;
 }

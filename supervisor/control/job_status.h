@@ -22,8 +22,8 @@ enum class JobRequest : uint8_t {
 };
 
 inline JobRequest job_request_in(const AskFrame& ask) {
-    bool is_one = ask.wish == Wish::list && ask.pid.value > 0 && 
-                  ask.pid.value <= std::to_underlying(JobRequest::end_saved);
+    bool is_one =
+        ask.wish == Wish::list && ask.pid.value > 0 && ask.pid.value <= std::to_underlying(JobRequest::end_saved);
     return is_one ? static_cast<JobRequest>(ask.pid.value) : JobRequest::none;
 }
 

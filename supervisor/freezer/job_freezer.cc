@@ -47,7 +47,7 @@ uint64_t bytes_under_way(const ProcessTable& table) {
 
 SavedOptions options_of(const JobSetup& setup) {
     const auto& steering = setup.rules.steering;
-    return {steering.is_wide,  steering.locked,          std::to_underlying(steering.recover), setup.task_memory_bytes,
+    return {steering.is_wide,  steering.locked,           std::to_underlying(steering.recover), setup.task_memory_bytes,
             setup.rules.nodes, !setup.saves.file.empty(), setup.saves.includes_secrets,         setup.saves.every_s};
 }
 

@@ -185,7 +185,8 @@ Status ask_threads(CallInjector lead, DeputyInjector& injector, ThreadStops& sto
         tracee::set_signal_mask(thread.tid, ~uint64_t{0});
     }
     auto locked_kib = TaskStatus(lead.tid()).number("VmLck");
-    auto page = lead.require("mapping a page", SYS_mmap, 0, kPage, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1);
+    auto page =
+        lead.require("mapping a page", SYS_mmap, 0, kPage, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1);
     Status asked = lead.status();
     if (asked) {
         lead.use_scratch(static_cast<uint64_t>(page));

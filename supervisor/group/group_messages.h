@@ -171,9 +171,9 @@ struct KillJob {
 enum class SaveNotice : uint8_t { save_now, command_ends, saved, not_saved };
 
 struct GroupMessage {
-    using Body =
-        std::variant<Notice, Answer, FindNode, NodeFound, Started, Handover, HandoverDone, MoveSettled, ChildEnded,
-                     TaskEnded, ProcQuery, ProcAnswer, Stay, Line, ExposureWarning, KillJob, GuestNote, JobEvent, SaveNotice>;
+    using Body = std::variant<Notice, Answer, FindNode, NodeFound, Started, Handover, HandoverDone, MoveSettled,
+                              ChildEnded, TaskEnded, ProcQuery, ProcAnswer, Stay, Line, ExposureWarning, KillJob,
+                              GuestNote, JobEvent, SaveNotice>;
     SupervisorId from = kLeader, to = kLeader;
     uint64_t question = 0;  // Not 0: the sender waits for an Answer.
     Body body;

@@ -75,7 +75,9 @@ bool JobRecord::is_called(const std::string& word) const {
 
 JobRecord JobRecord::of(const JobIdentity& identity, const JobTally& tally) {
     return {.identity = identity,
-            .state = std::string(tally.is_saved() ? kSaved : tally.is_cancelled() ? kCancelled : kEnded),
+            .state = std::string(tally.is_saved()       ? kSaved
+                                 : tally.is_cancelled() ? kCancelled
+                                                        : kEnded),
             .home = machine_name(),
             .wait_status = tally.wait_status(),
             .elapsed_ms = identity.age_ms(),

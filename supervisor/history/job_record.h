@@ -8,7 +8,8 @@ namespace omx {
 
 struct JobRecord {
     static constexpr size_t kMaxFileBytes = 64 << 10, kMaxMachines = 100;
-    static constexpr std::string_view kEnded = "ended", kCancelled = "cancelled", kDetached = "detached", kSaved = "saved";
+    static constexpr std::string_view kEnded = "ended", kCancelled = "cancelled", kDetached = "detached",
+                                      kSaved = "saved";
 
     struct Machine {
         std::string name;

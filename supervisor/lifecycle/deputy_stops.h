@@ -40,8 +40,7 @@ public:
                 JobReport& report, NodeSession& session, OldCopies& old_copies, SyscallServer& syscalls,
                 SignalRouter& signals, Lifecycle& lifecycle, ProgramStart& programs, Detacher& detacher,
                 Handovers& handovers, UsageWatch& usage, DeferredWork& deferred, OutgoingMigration& outgoing,
-                IncomingMigration& incoming, Termination& termination,
-                Hooks hooks)
+                IncomingMigration& incoming, Termination& termination, Hooks hooks)
         : link_(link),
           descriptors_(descriptors),
           table_(table),

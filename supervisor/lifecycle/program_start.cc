@@ -126,7 +126,8 @@ Judgement ProgramStart::judge(Process& p, bool was_away) {
         return Judgement::because(detaches ? Hold::let_go : Hold::keep, Cause::asked);
     if (judged.reason.empty() && setup_.node_name.empty() && setup_.daemon.empty())
         judged.reason = why_without_node(setup_.where_defaulted);
-    if (judged.reason.empty() && (table_.keeps_all_at_home() || !placement_.starts_here(p, was_away))) judged.hold = Hold::hand_over;
+    if (judged.reason.empty() && (table_.keeps_all_at_home() || !placement_.starts_here(p, was_away)))
+        judged.hold = Hold::hand_over;
     return judged;
 }
 
@@ -150,7 +151,8 @@ bool ProgramStart::waits_for_files(Process& p) {
 }
 
 void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool is_at_call_end) {
-    if (!is_exec && is_at_call_end && table_.keeps_all_at_home()) return p.state.hold_program({.hold = Hold::hand_over});
+    if (!is_exec && is_at_call_end && table_.keeps_all_at_home())
+        return p.state.hold_program({.hold = Hold::hand_over});
     if (!is_exec && is_at_call_end && waits_for_files(p)) return;
     auto& t = *table_.thread(HomeTid(p.pid.value));
     auto image = dump(p, is_exec);

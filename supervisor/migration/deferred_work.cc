@@ -63,10 +63,36 @@ static bool may_step_aside(const DeputyThread& t) {
     return plain && may_be_left(t) && !has_time_out_in_memory({.tid = t.tid, .nr = active.call.nr, .args = active.call.guest});
 }
 
+// The thread leaves its slot's operations, and keeps that one for later.
+static void put_aside(DeputyThread& t, user_regs_struct regs, const SlotOp& op, uint16_t restart) {
+    regs.rip = blob_address(omx_blob_wait);
+    regs.r15 = SlotMemory::slot_address(t.slot).value;
+    regs.orig_rax = ~uint64_t{0};
+    tracee::set_registers(t.tid, regs);
+    t.process->slots->slot(t.slot).state = OMX_IDLE;
+    t.call.step_aside(op, restart);
+    tracee::resume(t.tid);
+}
+
+// Its process has no other thread that could map its memory.
+static bool puts_write_aside(DeputyThread& t, SignalRouter& signals) {
+    user_regs_struct regs;
+    if (!may_put_write_aside(t) || handled_signal_waits(t)) return false;
+    signals.deputy_writes_on(t);
+    if (!tracee::registers(t.tid, regs) || !is_at_guests_own(t, regs)) return false;
+    auto op = ops_of(t.process->slots->slot(t.slot))[t.call.active()->guest_op];
+    bool is_in_front = regs.rip + 2 == blob_address(omx_blob_called) && regs.rax == op.nr;
+    bool is_inside = regs.rip == blob_address(omx_blob_called) && regs.orig_rax == op.nr && begins_again(-static_cast<int64_t>(regs.rax));
+    if (!is_in_front && !is_inside) return false;
+    put_aside(t, regs, op, 0);
+    return t.process->state.ask(Next::continue_migration), true;
+}
+
 // At a stop for that. False: its call is over, or a signal comes first.
 bool DeferredWork::steps_aside(Thread& t) {
     user_regs_struct regs;
-    if (!may_step_aside(t) || t.process->homecoming || !tracee::registers(t.tid, regs)) return false;
+    if (t.process->homecoming) return puts_write_aside(t, signals_);
+    if (!may_step_aside(t) || !tracee::registers(t.tid, regs)) return false;
     auto code = -static_cast<int64_t>(regs.rax);
     bool waited = regs.rip == blob_address(omx_blob_called) && static_cast<int64_t>(regs.orig_rax) >= 0;
     if (!waited || !(code == EINTR || begins_again(code)) || handled_signal_waits(t)) return false;
@@ -74,13 +100,7 @@ bool DeferredWork::steps_aside(Thread& t) {
     auto op = ops_of(slot)[t.call.active()->guest_op];
     auto restart = static_cast<uint16_t>(code == abi::kErestartSys ? code : abi::kErestartNoHand);
     if (auto left = time_left_of(*t.call.active(), restart)) op.args[left->argument] = left->value;
-    regs.rip = blob_address(omx_blob_wait);
-    regs.r15 = SlotMemory::slot_address(t.slot).value;
-    regs.orig_rax = ~uint64_t{0};
-    tracee::set_registers(t.tid, regs);
-    slot.state = OMX_IDLE;
-    t.call.step_aside(op, restart);
-    tracee::resume(t.tid);
+    put_aside(t, regs, op, restart);
     go_on_emptying(t);
     return true;
 }

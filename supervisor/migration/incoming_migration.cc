@@ -195,7 +195,12 @@ void IncomingMigration::make_room(Process& p) {
     if (!found) return;
     auto& h = *p.homecoming;
     auto lead = *found;
-    if (!lead) return leave_calls(p);              // it came with others, and may wait for long
+    if (!lead) {                                   // it came with others, and may wait for long
+        leave_calls(p);
+        auto writer = std::ranges::find_if(p.threads, [](auto& t) { return may_put_write_aside(*t.second); });
+        if (writer != p.threads.end()) writer->second->call.ask_to_step_aside(), interrupt(*writer->second);
+        return;
+    }
     auto try_again = [this, pid = p.pid] {
         if (auto still = table_.process(pid); still && still->homecoming && !still->state.is_kill_sent()) make_room(*still);
     };

@@ -72,6 +72,7 @@ void IncomingMigration::stay_there(Process& p) {
         for (int number : p.homecoming->temporary_descriptors) closes.push_back(op(SYS_close, {static_cast<uint64_t>(number)}));
         return lead->call.is_idle() ? injector_.post_ours(*lead, closes) : void();
     }
+    take_up_writes(p, injector_);
     for (auto& [tid, t] : p.threads)
         if (t->call.is_posted()) t->call.outlive_migration();
     auto h = p.end_homecoming();

@@ -356,6 +356,7 @@ void ThreadRestorer::go_back(Process& p) {
     // One that dies runs no more. The child of a vfork is held at its exec, because its parent cannot move before.
     if (!p.homecoming->dies.value && !p.borrowed && recalls_.hold(p.pid, p.homecoming->lead, retry)) return;
     p.homecoming->state.advance(MigrationPhase::resuming);
+    take_up_writes(p, injector_);
     leave_calls(p);                    // half-done ones, too, from now on
     std::vector<HomeTid> tids;
     for (auto& [tid, t] : p.threads) tids.push_back(tid);

@@ -1,5 +1,5 @@
-#include "supervisor/base/home_clocks.h"
 #include "supervisor/recovery/recovery.h"
+#include "supervisor/base/home_clocks.h"
 
 #include <fcntl.h>
 #include <sys/syscall.h>

@@ -35,7 +35,8 @@ bool run_to_call_stop(HomeTid tid) {
 }
 
 bool run_to_signal_check(HomeTid tid) {
-    for (int status = 0; tracee::interrupt(tid) && tracee::resume(tid) && (status = next_stop_of(tid)) && !is_fault(status);)
+    for (int status = 0;
+         tracee::interrupt(tid) && tracee::resume(tid) && (status = next_stop_of(tid)) && !is_fault(status);)
         if (tracee::event_of(status) == PTRACE_EVENT_STOP) return true;
     return false;
 }
@@ -56,7 +57,8 @@ Status choose_next_id(pid_t id) {
 Result<BlankProcess> BlankProcess::of_stub(HomePid pid) {
     HomeTid tid(pid.value);
     user_regs_struct regs{};
-    if (tracee::event_of(next_stop_of(tid)) != PTRACE_EVENT_EXEC || !run_to_call_stop(tid) || !tracee::registers(tid, regs))
+    if (tracee::event_of(next_stop_of(tid)) != PTRACE_EVENT_EXEC || !run_to_call_stop(tid) ||
+        !tracee::registers(tid, regs))
         return fail("omxsup's stub cannot be executed from a memfd");
     auto instruction = tracee::syscall_instruction_in(tid);
     if (!instruction) return fail("this kernel has no vDSO");

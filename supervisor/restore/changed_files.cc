@@ -50,7 +50,8 @@ Result<std::string> move_end_aside(const SavedDataFile& data) {
     Bytes buffer(kStep);
     Status copied;
     ssize_t got = 0;
-    for (uint64_t at = 0; copied && (got = pread(file.get(), buffer.data(), kStep, static_cast<off_t>(data.stamp.bytes + at))) > 0;
+    for (uint64_t at = 0;
+         copied && (got = pread(file.get(), buffer.data(), kStep, static_cast<off_t>(data.stamp.bytes + at))) > 0;
          at += static_cast<uint64_t>(got))
         copied = write_fully(rest.get(), View(buffer).first(static_cast<size_t>(got)), at);
     if (copied && (got < 0 || fsync(rest.get()) < 0 || ftruncate(file.get(), static_cast<off_t>(data.stamp.bytes)) < 0))
@@ -87,8 +88,9 @@ Result<ChangedFiles> ChangedFiles::check(const SavedJob& job, bool may_truncate,
         else if (data->is_output && may_truncate)
             changed.grown_.push_back(data);
         else
-            complain(data->path, fmt::format("it has grown by {} bytes{}", *growth,
-                                             data->is_output ? "; --truncate-outputs moves those into a file beside it" : ""));
+            complain(data->path,
+                     fmt::format("it has grown by {} bytes{}", *growth,
+                                 data->is_output ? "; --truncate-outputs moves those into a file beside it" : ""));
     }
     if (lines.empty()) return changed;
     std::string list = "files of the job have changed since it was saved:";
@@ -101,8 +103,10 @@ Status ChangedFiles::recreate(SaveReader& reader, TransferMeter& meter) const {
         auto path = data->path.text();
         UniqueFd file(open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR));
         if (!file) return fail_errno(printable(path));
-        auto made = reader.read_pages(data->copy, meter, [&](uint64_t at, View pages) { return write_fully(file.get(), pages, at); });
-        if (made && (ftruncate(file.get(), static_cast<off_t>(data->stamp.bytes)) < 0 || fchmod(file.get(), data->mode) < 0))
+        auto made = reader.read_pages(data->copy, meter,
+                                      [&](uint64_t at, View pages) { return write_fully(file.get(), pages, at); });
+        if (made &&
+            (ftruncate(file.get(), static_cast<off_t>(data->stamp.bytes)) < 0 || fchmod(file.get(), data->mode) < 0))
             made = fail(std::strerror(errno));
         if (!made) return unlink(path.c_str()), fail(fmt::format("{}: {}", printable(path), made.error().what));
     }
@@ -116,8 +120,10 @@ Status ChangedFiles::truncate() const {
         if (!rest) return fail(fmt::format("{} cannot be truncated: {}", path, rest.error().what));
         // The line would land in the very file otherwise.
         struct stat ours{}, its{};
-        if (fstat(STDERR_FILENO, &ours) == 0 && stat(data->path.text().c_str(), &its) == 0 && ours.st_ino == its.st_ino) continue;
-        print_to_stderr("omxsup: {} is cut to {} bytes, and the rest is in {}\n", path, data->stamp.bytes, printable(*rest));
+        if (fstat(STDERR_FILENO, &ours) == 0 && stat(data->path.text().c_str(), &its) == 0 && ours.st_ino == its.st_ino)
+            continue;
+        print_to_stderr("omxsup: {} is cut to {} bytes, and the rest is in {}\n", path, data->stamp.bytes,
+                        printable(*rest));
     }
     return {};
 }

@@ -100,13 +100,15 @@ bool reap_children(pid_t root, int statuses, int how) {
     }
     rlimit stack{};
     getrlimit(RLIMIT_STACK, &stack);
-    stack.rlim_cur = std::clamp<rlim_t>(saved_stack.rlim_cur, std::min<rlim_t>(1 << 20, stack.rlim_max), stack.rlim_max);
+    stack.rlim_cur =
+        std::clamp<rlim_t>(saved_stack.rlim_cur, std::min<rlim_t>(1 << 20, stack.rlim_max), stack.rlim_max);
     setrlimit(RLIMIT_STACK, &stack);
     __user_cap_header_struct version{_LINUX_CAPABILITY_VERSION_3, 0};
     if (CapabilitySets sets{}; setup.has_user_namespace && syscall(SYS_capget, &version, sets.data()) == 0) {
         for (auto& set : sets) set.inheritable = set.permitted;
         syscall(SYS_capset, &version, sets.data());
-        for (int capability : {CAP_SYS_ADMIN, CAP_SYS_PTRACE}) prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, capability, 0, 0);
+        for (int capability : {CAP_SYS_ADMIN, CAP_SYS_PTRACE})
+            prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, capability, 0, 0);
     }
     int stub = memfd_create("omxsup-stub", MFD_CLOEXEC);
     std::string name = "omxsup";
@@ -143,7 +145,8 @@ Status start_seed(const InitSetup& setup, const SavedJob& job, const TreePlan& p
 
 Result<BuildReport> build_job(const InitSetup& setup, SaveReader& reader) {
     for (auto resource : {RLIMIT_NOFILE, RLIMIT_AS, RLIMIT_DATA, RLIMIT_FSIZE, RLIMIT_NPROC, RLIMIT_SIGPENDING})
-        if (rlimit limit{}; getrlimit(resource, &limit) == 0) limit.rlim_cur = limit.rlim_max, setrlimit(resource, &limit);
+        if (rlimit limit{}; getrlimit(resource, &limit) == 0)
+            limit.rlim_cur = limit.rlim_max, setrlimit(resource, &limit);
     auto plan = plan_tree(reader.job());
     auto clocks = plan ? enter_namespaces(setup, reader.job().machine) : std::unexpected(plan.error());
     if (!clocks) return std::unexpected(clocks.error());
@@ -167,8 +170,9 @@ Result<BuildReport> build_job(const InitSetup& setup, SaveReader& reader) {
     close_all_but({setup.lifeline, setup.statuses, setup.sign});
     if (!write_text(setup.lifeline, {reinterpret_cast<const char*>(body.data()), body.size()}, "") || !report) _exit(1);
     shutdown(setup.lifeline, SHUT_WR);
-    std::array<pollfd, 2> events{{{static_cast<int>(syscall(SYS_signalfd4, -1, &children, sizeof children, 0)), POLLIN, 0},
-                                  {setup.lifeline, POLLIN, 0}}};
+    std::array<pollfd, 2> events{
+        {{static_cast<int>(syscall(SYS_signalfd4, -1, &children, sizeof children, 0)), POLLIN, 0},
+         {setup.lifeline, POLLIN, 0}}};
     while (reap_children(reader.job().root, setup.statuses, WNOHANG)) {
         signalfd_siginfo scrap{};
         poll(events.data(), events.size(), -1);
@@ -179,20 +183,34 @@ Result<BuildReport> build_job(const InitSetup& setup, SaveReader& reader) {
     _exit(0);
 }
 
-}  // namespace
-
-Result<JobInit> JobInit::start(SaveReader& reader, UniqueFd sign) {
-    std::array<int, 2> lifeline{}, statuses{};
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, lifeline.data()) < 0 || pipe2(statuses.data(), O_CLOEXEC) < 0)
-        return fail_errno("a pipe");
-    JobInit init;
-    init.lifeline_.reset(lifeline[0]), init.statuses_.reset(statuses[0]);
-    InitSetup setup{lifeline[1], statuses[1], sign.get()};
+pid_t fork_init(InitSetup& setup) {
     __user_cap_header_struct version{_LINUX_CAPABILITY_VERSION_3, 0};
     syscall(SYS_capget, &version, setup.capabilities.data());
     setup.has_user_namespace = setup.user != 0 || !(setup.capabilities[0].effective >> CAP_SYS_ADMIN & 1);
     auto flags = CLONE_NEWPID | CLONE_NEWNS | SIGCHLD | (setup.has_user_namespace ? CLONE_NEWUSER : 0);
-    auto pid = static_cast<pid_t>(syscall(SYS_clone, flags, 0, 0, 0, 0));
+    return static_cast<pid_t>(syscall(SYS_clone, flags, 0, 0, 0, 0));
+}
+
+}  // namespace
+
+Status JobInit::check_namespaces() {
+    InitSetup setup;
+    pid_t pid = fork_init(setup);
+    if (pid == 0) _exit(enter_namespaces(setup, describe_machine()) && choose_next_id(2) ? 0 : 1);
+    int status = 0;
+    if (pid > 0) waitpid(pid, &status, 0);
+    return pid > 0 && status == 0 ? Status() : fail("this machine does not allow the namespaces that a restore needs");
+}
+
+Result<JobInit> JobInit::start(SaveReader& reader, UniqueFd sign) {
+    std::array<int, 2> lifeline{}, statuses{};
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, lifeline.data()) < 0 ||
+        pipe2(statuses.data(), O_CLOEXEC) < 0)
+        return fail_errno("a pipe");
+    JobInit init;
+    init.lifeline_.reset(lifeline[0]), init.statuses_.reset(statuses[0]);
+    InitSetup setup{lifeline[1], statuses[1], sign.get()};
+    pid_t pid = fork_init(setup);
     if (pid == 0) run_init(setup, reader);
     if (pid < 0) return fail_errno("the job cannot get its namespaces (see `omxsup doctor`)");
     close(setup.lifeline), close(setup.statuses);

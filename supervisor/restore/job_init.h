@@ -8,6 +8,8 @@ namespace omx {
 
 class JobInit {
 public:
+    // Whether this machine lets the user have those namespaces.
+    static Status check_namespaces();
     // Returns when all threads are parked. The init keeps `sign` open for as long as the job lives.
     static Result<JobInit> start(SaveReader&, UniqueFd sign);
 

@@ -15,14 +15,16 @@ JobProxy::JobProxy(const SavedJob& job, HomePid root, HomePid foreground)
     : root_(static_cast<int>(syscall(SYS_pidfd_open, root.value, 0))), group_(getpgid(root.value)) {
     sigset_t passed;
     sigemptyset(&passed);
-    for (int signal : {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH, SIGTSTP, SIGCONT, SIGTTOU})
+    for (int signal :
+         {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH, SIGTSTP, SIGCONT, SIGTTOU})
         sigaddset(&passed, signal);
     sigprocmask(SIG_BLOCK, &passed, nullptr);
     signals_.reset(signalfd(-1, &passed, SFD_CLOEXEC));
     if (getsid(root.value) == getsid(0)) terminal_.reset(open("/dev/tty", O_RDWR | O_CLOEXEC));
     foreground_ = foreground.value ? getpgid(foreground.value) : group_;
     if (termios modes{}; job.foreground && job.terminal_modes[2] && tcgetattr(terminal_.get(), &modes) == 0) {
-        modes.c_iflag = job.terminal_modes[0], modes.c_oflag = job.terminal_modes[1], modes.c_lflag = job.terminal_modes[3];
+        modes.c_iflag = job.terminal_modes[0], modes.c_oflag = job.terminal_modes[1],
+        modes.c_lflag = job.terminal_modes[3];
         std::ranges::copy(job.terminal_keys, std::begin(modes.c_cc));
         jobs_modes_ = modes;
     }
@@ -51,7 +53,8 @@ void JobProxy::take_terminal() {
 // Nothing tells whether a signal was sent to this process or to its group, which natively would be the job's.
 void JobProxy::pass_on(int signal, bool is_from_terminal) {
     bool is_for_process = signal == SIGUSR1 || signal == SIGUSR2 || signal == SIGALRM;
-    bool is_for_group = is_from_terminal || signal == SIGCONT || signal == SIGTSTP || (getpgrp() == getpid() && !is_for_process);
+    bool is_for_group =
+        is_from_terminal || signal == SIGCONT || signal == SIGTSTP || (getpgrp() == getpid() && !is_for_process);
     if (signal == SIGCONT && wants_terminal_) give_terminal();
     if (is_for_group && group_ > 0 && group_ != getpgrp())
         kill(-group_, signal);
@@ -71,7 +74,8 @@ void JobProxy::on_stop(int signal) {
 std::optional<int> JobProxy::await_end(int statuses) {
     for (std::array<pollfd, 2> events{{{statuses, POLLIN, 0}, {signals_.get(), POLLIN, 0}}};;) {
         if (poll(events.data(), events.size(), -1) < 0) continue;
-        if (signalfd_siginfo info{}; events[1].revents && read(signals_.get(), &info, sizeof info) > 0 && info.ssi_signo != SIGTTOU)
+        if (signalfd_siginfo info{};
+            events[1].revents && read(signals_.get(), &info, sizeof info) > 0 && info.ssi_signo != SIGTTOU)
             pass_on(static_cast<int>(info.ssi_signo), info.ssi_code == SI_KERNEL);
         int status = 0;
         if (!events[0].revents) continue;

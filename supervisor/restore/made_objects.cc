@@ -45,7 +45,8 @@ Result<UniqueFd> remake(const SavedPipe& saved) {
     fcntl(both.get(), F_SETPIPE_SZ, saved.capacity);
     const auto& content = saved.content.bytes;
     if (write(both.get(), content.data(), content.size()) != std::ssize(content))
-        return fail(fmt::format("{} does not take the {} bytes that it held; raise fs.pipe-user-pages-soft", name, content.size()));
+        return fail(fmt::format("{} does not take the {} bytes that it held; raise fs.pipe-user-pages-soft", name,
+                                content.size()));
     return both;
 }
 
@@ -94,7 +95,8 @@ Result<UniqueFd> remake(const SavedListener& saved) {
 }
 
 Result<UniqueFd> remake(const SavedEventFd& saved) {
-    auto counter = made_or_failed(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK | (saved.is_semaphore ? EFD_SEMAPHORE : 0)), "an eventfd");
+    auto counter =
+        made_or_failed(eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK | (saved.is_semaphore ? EFD_SEMAPHORE : 0)), "an eventfd");
     if (counter && eventfd_write(counter->get(), saved.count) < 0) return fail_errno("an eventfd");
     return counter;
 }
@@ -113,7 +115,9 @@ Result<UniqueFd> remake(const SavedSignalFd& saved) {
     return made_or_failed(syscall(SYS_signalfd4, -1, &saved.mask, sizeof saved.mask, O_CLOEXEC), "a signalfd");
 }
 
-Result<UniqueFd> remake(const SavedPidFd& saved) { return made_or_failed(syscall(SYS_pidfd_open, saved.pid, 0), "a pidfd"); }
+Result<UniqueFd> remake(const SavedPidFd& saved) {
+    return made_or_failed(syscall(SYS_pidfd_open, saved.pid, 0), "a pidfd");
+}
 
 Result<UniqueFd> remake(const SavedEpoll&) { return made_or_failed(epoll_create1(EPOLL_CLOEXEC), "an epoll"); }
 

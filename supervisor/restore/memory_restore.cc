@@ -80,20 +80,24 @@ Status run_plan(BlankProcess& process, const Plan& plan) {
     OMX_TRY(read_fully(plan.memfd.get(), std::as_writable_bytes(std::span(&header, 1)), 0));
     // Its table is empty, so each copy gets the next number.
     auto init = calls.require("reaching its init", SYS_pidfd_open, 1);
-    for (int number = 1; number <= kPlanFd; number++) calls.require("taking its plan", SYS_pidfd_getfd, init, plan.memfd.get());
+    for (int number = 1; number <= kPlanFd; number++)
+        calls.require("taking its plan", SYS_pidfd_getfd, init, plan.memfd.get());
     for (int file : plan.files) calls.require("taking a mapped file", SYS_pidfd_getfd, init, file);
     calls.require("mapping its plan", SYS_mmap, header.address, header.bytes, PROT_READ | PROT_WRITE,
                   MAP_PRIVATE | MAP_FIXED_NOREPLACE, kPlanFd);
-    calls.require("mapping its plan", SYS_mprotect, header.address + header.code_at, header.code_bytes, PROT_READ | PROT_EXEC);
+    calls.require("mapping its plan", SYS_mprotect, header.address + header.code_at, header.code_bytes,
+                  PROT_READ | PROT_EXEC);
     OMX_TRY(calls.status());
     user_regs_struct regs{};
     tracee::registers(tid, regs);
     regs.rip = header.entry, regs.rsp = header.stack_top, regs.rdi = header.address, regs.rsi = process.vdso;
     tracee::set_registers(tid, regs);
     for (regs.orig_rax = 0; regs.orig_rax != kStubReady;)
-        if (!run_to_call_stop(tid) || !run_to_call_stop(tid) || !tracee::registers(tid, regs)) return fail("it has died");
+        if (!run_to_call_stop(tid) || !run_to_call_stop(tid) || !tracee::registers(tid, regs))
+            return fail("it has died");
     if (regs.rdi)
-        return fail_errno(regs.rsi < plan.operations.size() ? plan.operations[regs.rsi].text() : "its plan", -static_cast<int>(regs.rdi));
+        return fail_errno(regs.rsi < plan.operations.size() ? plan.operations[regs.rsi].text() : "its plan",
+                          -static_cast<int>(regs.rdi));
     // The landing pages are not needed, since the tracer sets the registers. They serve as scratch memory.
     auto [landing, runner] = plan.way_in;
     process.vdso = plan.vdsos.machines.start, process.scratch = landing;
@@ -112,7 +116,8 @@ Status load_pages(HomeTid tid, const PageRuns& runs, SaveReader& reader, Transfe
         if (process_vm_writev(tid.value, &from, 1, &to, 1, 0) == std::ssize(pages)) return Status();
         // Where the process cannot write, a debugger can.
         auto written = write_fully(memory.get(), pages, at);
-        return written ? written : fail(fmt::format("its memory at {:x} cannot be written: {}", at, written.error().what));
+        return written ? written
+                       : fail(fmt::format("its memory at {:x} cannot be written: {}", at, written.error().what));
     });
 }
 
@@ -122,8 +127,9 @@ void name_program(BlankProcess& process, const SavedProcess& saved, const MmFiel
     UniqueFd program(open(saved.program.text().c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
     auto init = calls.call(SYS_pidfd_open, 1);
     auto copy = calls.call(SYS_pidfd_getfd, init, program.get());
-    prctl_mm_map map{mm.start_code, mm.end_code, mm.start_data, mm.end_data, mm.start_brk, mm.brk, mm.start_stack,
-                     mm.arg_start,  mm.arg_end,  mm.env_start,  mm.env_end,  nullptr,      0,      static_cast<uint32_t>(copy)};
+    prctl_mm_map map{
+        mm.start_code, mm.end_code, mm.start_data, mm.end_data, mm.start_brk, mm.brk, mm.start_stack,
+        mm.arg_start,  mm.arg_end,  mm.env_start,  mm.env_end,  nullptr,      0,      static_cast<uint32_t>(copy)};
     if (copy >= 0) calls.call(SYS_prctl, PR_SET_MM, PR_SET_MM_MAP, calls.put(map), sizeof map);
     calls.require("closing descriptors", SYS_close_range, 0, UINT32_MAX);
 }
@@ -151,7 +157,8 @@ Status restore_memory(BlankProcess& process, const SavedProcess& saved, const Im
     if (!plan) return std::unexpected(plan.error());
     forget_parent(process);
     OMX_TRY(run_plan(process, *plan));
-    for (auto [start, end] : inherited.stale) process.calls.require("clearing memory", SYS_madvise, start, end - start, MADV_DONTNEED);
+    for (auto [start, end] : inherited.stale)
+        process.calls.require("clearing memory", SYS_madvise, start, end - start, MADV_DONTNEED);
     name_program(process, saved, image.mm);
     OMX_TRY(process.calls.status());
     process.saved = &saved, process.image = &image;

@@ -28,7 +28,8 @@ void restore_timers(CallInjector& calls, const SavedProcess& saved) {
         std::memcpy(&event.sigev_value, &timer.value, sizeof timer.value);
         event.sigev_signo = timer.signal, event.sigev_notify = timer.notify, event._sigev_un._tid = timer.thread;
         for (int32_t id = -1; id < timer.id && calls.status();) {
-            calls.require("making a timer", SYS_timer_create, timer.clock, calls.put(event, kEventAt), calls.put(timer.id));
+            calls.require("making a timer", SYS_timer_create, timer.clock, calls.put(event, kEventAt),
+                          calls.put(timer.id));
             if (id = calls.get<int32_t>(); id != timer.id) calls.call(SYS_timer_delete, id);
         }
         calls.require("setting a timer", SYS_timer_settime, timer.id, 0, calls.put(timer.setting));
@@ -56,7 +57,8 @@ void restore_thread(CallInjector& thread, const Image& image, const ThreadState&
     stack_t stack{reinterpret_cast<void*>(state.altstack_sp), state.altstack_flags, state.altstack_size};
     thread.require("setting an alternate stack", SYS_sigaltstack, thread.put(stack));
     thread.call(SYS_set_tid_address, state.clear_child_tid);
-    if (state.robust_list) thread.require("setting a robust list", SYS_set_robust_list, state.robust_list, state.robust_list_size);
+    if (state.robust_list)
+        thread.require("setting a robust list", SYS_set_robust_list, state.robust_list, state.robust_list_size);
     if (state.rseq) thread.require("registering rseq", SYS_rseq, state.rseq, state.rseq_size, 0, state.rseq_signature);
     thread.call(SYS_prctl, PR_SET_NAME, thread.put(saved.name));
     thread.call(SYS_prctl, PR_SET_TIMERSLACK, saved.timer_slack_ns);
@@ -66,7 +68,8 @@ void restore_thread(CallInjector& thread, const Image& image, const ThreadState&
     for (const auto& [tid, info] : image.pending) {
         if (bit(info.si_signo) & kNeverBlocked) continue;
         if (tid == state.tid)
-            thread.require("queueing a signal", SYS_rt_tgsigqueueinfo, image.pid.value, tid.value, info.si_signo, thread.put(info));
+            thread.require("queueing a signal", SYS_rt_tgsigqueueinfo, image.pid.value, tid.value, info.si_signo,
+                           thread.put(info));
         if (tid == HomeTid() && state.tid.value == image.pid.value)
             thread.require("queueing a signal", SYS_rt_sigqueueinfo, image.pid.value, info.si_signo, thread.put(info));
     }
@@ -76,13 +79,16 @@ void restore_thread(CallInjector& thread, const Image& image, const ThreadState&
 bool resume_sleep(CallInjector& thread, uint64_t instruction, ThreadState& state, std::vector<LeftAsleep>& asleep) {
     using std::chrono::nanoseconds;
     constexpr uint64_t kSecond = 1'000'000'000;
-    auto time = thread.put(timespec{static_cast<time_t>(state.sleep_ns / kSecond), static_cast<long>(state.sleep_ns % kSecond)});
-    auto until = nanoseconds(std::chrono::steady_clock::now().time_since_epoch()).count() + static_cast<int64_t>(state.sleep_ns);
+    auto time = thread.put(
+        timespec{static_cast<time_t>(state.sleep_ns / kSecond), static_cast<long>(state.sleep_ns % kSecond)});
+    auto until =
+        nanoseconds(std::chrono::steady_clock::now().time_since_epoch()).count() + static_cast<int64_t>(state.sleep_ns);
     auto regs = state.regs;
     auto number = regs.orig_rax;
     regs.rip = instruction, regs.orig_rax = ~uint64_t{0}, regs.rax = SYS_futex, regs.r10 = time;
     if (number != SYS_futex)
-        regs.rax = SYS_clock_nanosleep, regs.rdi = CLOCK_MONOTONIC, regs.rsi = 0, regs.rdx = time, regs.r10 = state.sleep_rest;
+        regs.rax = SYS_clock_nanosleep, regs.rdi = CLOCK_MONOTONIC, regs.rsi = 0, regs.rdx = time,
+        regs.r10 = state.sleep_rest;
     if (!tracee::set_registers(state.tid, regs) || !run_to_call_stop(state.tid) || !run_to_signal_check(state.tid) ||
         !tracee::registers(state.tid, regs))
         return false;
@@ -108,7 +114,8 @@ void restore_limits(const SavedProcess& saved) {
 
 Status restore_threads(BlankProcess& process) {
     constexpr uint64_t kThread = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD | CLONE_SYSVSEM;
-    for (const auto& thread : std::span(process.image->threads).subspan(1)) OMX_TRY(process.clone(thread.tid.value, kThread));
+    for (const auto& thread : std::span(process.image->threads).subspan(1))
+        OMX_TRY(process.clone(thread.tid.value, kThread));
     return {};
 }
 
@@ -128,34 +135,39 @@ Status restore_descriptors(BlankProcess& process, ReopenedFiles& files) {
     for (const auto& descriptor : descriptors) {
         auto fd = files.open_file(descriptor.file);
         if (!fd) return fail(fmt::format("descriptor {}: {}", descriptor.number, fd.error().what));
-        put_at(calls.require("taking a descriptor", SYS_pidfd_getfd, init, *fd), descriptor.number, descriptor.closes_on_exec);
+        put_at(calls.require("taking a descriptor", SYS_pidfd_getfd, init, *fd), descriptor.number,
+               descriptor.closes_on_exec);
     }
     calls.call(SYS_close, init);
     // Any close of a file would release its locks.
     for (const auto& descriptor : descriptors) {
         for (const auto& lock : descriptor.locks)
-            calls.require(fmt::format("another process has a lock on the file of descriptor {}", descriptor.number), SYS_fcntl,
-                          descriptor.number, F_SETLK, calls.put(as_record_lock(lock)));
+            calls.require(fmt::format("another process has a lock on the file of descriptor {}", descriptor.number),
+                          SYS_fcntl, descriptor.number, F_SETLK, calls.put(as_record_lock(lock)));
         for (auto [number, events, data] : descriptor.watched)
-            calls.require(fmt::format("descriptor {} was in an epoll, so it must be a pipe or a terminal again", number),
-                          SYS_epoll_ctl, descriptor.number, EPOLL_CTL_ADD, number, calls.put(epoll_event{events, {.u64 = data}}));
+            calls.require(
+                fmt::format("descriptor {} was in an epoll, so it must be a pipe or a terminal again", number),
+                SYS_epoll_ctl, descriptor.number, EPOLL_CTL_ADD, number, calls.put(epoll_event{events, {.u64 = data}}));
     }
     return calls.status();
 }
 
-Status finish_process(BlankProcess& process, const SavedMachine& machine, const CapabilitySets& capabilities, ParkedJob& parked) {
+Status finish_process(BlankProcess& process, const SavedMachine& machine, const CapabilitySets& capabilities,
+                      ParkedJob& parked) {
     constexpr int kRequestRegisters = 0x1023, kTileData = 18;
     constexpr size_t kSetsAt = 64;
     auto& calls = process.calls;
     const auto& saved = *process.saved;
     auto threads = process.image->threads;
     // The ends of helpers and zombies have sent these.
-    while (calls.call(SYS_rt_sigtimedwait, calls.put(bit(SIGCHLD)), 0, calls.put(timespec(), kSetsAt), sizeof(uint64_t)) > 0) {
+    while (calls.call(SYS_rt_sigtimedwait, calls.put(bit(SIGCHLD)), 0, calls.put(timespec(), kSetsAt),
+                      sizeof(uint64_t)) > 0) {
     }
     calls.call(SYS_umask, saved.umask);
     calls.call(SYS_prctl, PR_SET_CHILD_SUBREAPER, saved.is_subreaper);
     calls.call(SYS_prctl, PR_SET_THP_DISABLE, saved.huge_page_flags & 1, saved.huge_page_flags & ~1U);
-    if (saved.permitted_registers >> kTileData & 1) calls.require("asking for AMX", SYS_arch_prctl, kRequestRegisters, kTileData);
+    if (saved.permitted_registers >> kTileData & 1)
+        calls.require("asking for AMX", SYS_arch_prctl, kRequestRegisters, kTileData);
     restore_timers(calls, saved);
     uint64_t instruction = process.vdso + tracee::syscall_offset_in_vdso().value_or(0);
     for (size_t i = 0; i < threads.size(); i++) {
@@ -166,14 +178,16 @@ Status finish_process(BlankProcess& process, const SavedMachine& machine, const 
         restore_thread(thread, *process.image, threads[i], saved.threads[i]);
         OMX_TRY(thread.status());
         put_back_in_interrupted_call(threads[i]);
-        if (threads[i].sleep_ns && !resume_sleep(thread, instruction, threads[i], parked.asleep)) return fail("it has died");
+        if (threads[i].sleep_ns && !resume_sleep(thread, instruction, threads[i], parked.asleep))
+            return fail("it has died");
     }
     calls.require("unmapping a page", SYS_munmap, process.scratch.start, process.scratch.end - process.scratch.start);
     if (process.image->locks_future) calls.require("locking its memory", SYS_mlockall, process.image->locks_future);
     restore_limits(saved);
     OMX_TRY(calls.status());
     for (const auto& state : threads) {
-        if (!run_to_signal_check(state.tid) || !write_thread(state.tid, state)) return fail("its registers cannot be set");
+        if (!run_to_signal_check(state.tid) || !write_thread(state.tid, state))
+            return fail("its registers cannot be set");
         park(std::span(&parked.threads.emplace_back(state.tid, instruction), 1));
         tracee::detach(state.tid);
     }

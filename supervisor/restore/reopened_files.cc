@@ -84,7 +84,10 @@ Result<int> ReopenedFiles::shared_inode(uint32_t index) {
     const auto* unnamed = std::get_if<SavedUnnamedFile>(&object);
     const auto* library = std::get_if<SavedLibrary>(&object);
     const auto* pipe = std::get_if<SavedPipe>(&object);
-    auto made = unnamed ? make_unnamed(*unnamed) : library ? make_library(*library) : pipe ? remake(*pipe) : fail("it is damaged");
+    auto made = unnamed   ? make_unnamed(*unnamed)
+                : library ? make_library(*library)
+                : pipe    ? remake(*pipe)
+                          : fail("it is damaged");
     if (!made) return std::unexpected(made.error());
     return (known = std::move(*made)).get();
 }
@@ -109,7 +112,8 @@ Result<UniqueFd> ReopenedFiles::open_object(const SavedOpenFile& file) {
             if (!objects_.contains({file.object, false})) {
                 auto pair = remake(object);
                 if (!pair) return std::unexpected(pair.error());
-                for (bool is_second : {false, true}) objects_[{file.object, is_second}] = std::move(pair->at(is_second));
+                for (bool is_second : {false, true})
+                    objects_[{file.object, is_second}] = std::move(pair->at(is_second));
             }
             return std::move(objects_[{file.object, file.is_second_end}]);
         } else if constexpr (!std::is_same_v<Object, SavedPipe> && requires { remake(object); }) {

@@ -56,7 +56,8 @@ Status check_machine(const SaveReader& reader) {
     if (auto fits = check_register_saving(ours, job.machine.cpu); !fits)
         return fail("this machine does not fit: " + fits.error().what);
     if (auto left = memory_left(HomePid(getpid())); left < reader.page_bytes() / 10 * 9)
-        return fail(fmt::format("the job needs {} MiB of memory, and this machine has {} MiB left", reader.page_bytes() >> 20, left >> 20));
+        return fail(fmt::format("the job needs {} MiB of memory, and this machine has {} MiB left",
+                                reader.page_bytes() >> 20, left >> 20));
     return {};
 }
 
@@ -70,7 +71,8 @@ RunOptions options_for(const SavedJob& job, const RestoreOptions& given) {
     if (options.rules.nodes.empty()) options.rules.nodes = saved.nodes;
     options.task_memory_bytes = saved.task_memory_bytes;
     options.command = {job.command};
-    options.identity = JobIdentity::create(options.name.empty() ? job.name : options.name, job.command, HomePid(getpid()));
+    options.identity =
+        JobIdentity::create(options.name.empty() ? job.name : options.name, job.command, HomePid(getpid()));
     options.identity->id = job.id;
     auto& saves = options.saves;
     if (saves.file.empty() && (saved.saves_itself || saves.every_s) && !given.stops_saving) saves.file = given.file;
@@ -85,7 +87,8 @@ RunOptions options_for(const SavedJob& job, const RestoreOptions& given) {
 void make_non_dumpable(const ParkedThread& thread) {
     auto before = read_thread(thread.tid);
     tracee::set_signal_mask(thread.tid, ~uint64_t{0});
-    injector_at_vdso(thread.tid, thread.site - tracee::syscall_offset_in_vdso().value_or(0)).call(SYS_prctl, PR_SET_DUMPABLE, 0);
+    injector_at_vdso(thread.tid, thread.site - tracee::syscall_offset_in_vdso().value_or(0))
+        .call(SYS_prctl, PR_SET_DUMPABLE, 0);
     if (run_to_signal_check(thread.tid)) write_thread(thread.tid, before);
 }
 
@@ -97,17 +100,19 @@ Result<std::vector<HeldProcess>> take_parked(const SavedJob& job, const JobInit&
     for (const auto& process : job.processes) {
         if (process.is_zombie) continue;
         auto image = Image::decode(process.image).value_or(Image());
-        auto& held = all.emplace_back(HeldProcess{.pid = HomePid(init.outer_id(process.pid).value), .runs = true,
-                                                  .steering = steering, .was_in_job = true});
+        auto& held = all.emplace_back(HeldProcess{
+            .pid = HomePid(init.outer_id(process.pid).value), .runs = true, .steering = steering, .was_in_job = true});
         for (size_t i = 0; i < image.threads.size(); i++) {
             auto tid = held.threads.emplace_back(init.outer_id(image.threads[i].tid.value));
             held.remote_cpu.report(held.pid, tid, process.threads[i].cpu);
-            std::ranges::copy_if(init.parked().asleep, std::back_inserter(held.asleep), [&](auto& each) { return each.tid == tid; });
+            std::ranges::copy_if(init.parked().asleep, std::back_inserter(held.asleep),
+                                 [&](auto& each) { return each.tid == tid; });
         }
         // The kernel's CPU clocks begin at zero, so the supervisor adds the time so far.
         held.remote_cpu.report(held.pid, held.threads.front(), process.cpu);
         held.remote_cpu.commit(), held.remote_cpu.note_read();
-        if (!process.is_dumpable) make_non_dumpable(*std::ranges::find(parked, held.threads.front(), &ParkedThread::tid));
+        if (!process.is_dumpable)
+            make_non_dumpable(*std::ranges::find(parked, held.threads.front(), &ParkedThread::tid));
         // A job that was suspended as a whole is meant to go on.
         auto is_stop = [](const PendingSignal& each) { return each.info.si_signo == SIGSTOP; };
         if ((process.is_stopped || std::ranges::any_of(image.pending, is_stop)) && !job.processes.front().is_stopped)
@@ -143,16 +148,19 @@ Result<int> restore_job(std::optional<SaveReader>& reader, const RestoreOptions&
     meter.clear();
     auto init = JobInit::start(*reader, std::move(*sign));
     if (!init) return std::unexpected(init.error());
-    auto foreground = std::ranges::find_if(job.processes, [&](auto& each) { return each.group == job.foreground && !each.is_zombie; });
-    JobProxy proxy(job, HomePid(init->outer_id(job.processes.front().pid).value),
-                   HomePid(job.foreground && foreground != job.processes.end() ? init->outer_id(foreground->pid).value : 0));
+    auto foreground = std::ranges::find_if(job.processes,
+                                           [&](auto& each) { return each.group == job.foreground && !each.is_zombie; });
+    JobProxy proxy(
+        job, HomePid(init->outer_id(job.processes.front().pid).value),
+        HomePid(job.foreground && foreground != job.processes.end() ? init->outer_id(foreground->pid).value : 0));
     OMX_TRY(changed->truncate());
     options.clocks = init->clocks();
     OMX_TRY(start_supervisors(options, [&](Features) { return take_parked(job, *init, options.rules.steering); }));
     bool has_root = job.root != 0;
     std::vector<HomePid> pids;
     for (const auto& process : job.processes)
-        if (!process.is_zombie && options.where != RunOptions::Where::home) pids.emplace_back(init->outer_id(process.pid).value);
+        if (!process.is_zombie && options.where != RunOptions::Where::home)
+            pids.emplace_back(init->outer_id(process.pid).value);
     reader.reset();
     for (auto pid : pids) std::ignore = ask_to_move(pid, Wish::away);
     auto status = proxy.await_end(init->statuses());
@@ -164,7 +172,8 @@ Result<int> restore_job(std::optional<SaveReader>& reader, const RestoreOptions&
 
 int restore_main(const RestoreOptions& options) {
     auto refuse = [&](const Error& error) {
-        return exit_status_after({fmt::format("cannot {} {}: {}", options.is_info ? "read" : "restore", printable(options.file), error.what)});
+        return exit_status_after({fmt::format("cannot {} {}: {}", options.is_info ? "read" : "restore",
+                                              printable(options.file), error.what)});
     };
     // A closed standard stream must not make the job's stream one of this command's own files.
     for (int fd = 0; fd <= STDERR_FILENO; fd++)

@@ -35,11 +35,13 @@ std::string save_info_text(const SaveReader& reader) {
     text += "\n    PID  PARENT  THREADS       MEMORY  PROGRAM\n";
     for (const auto& process : job.processes)
         text += fmt::format("{:>7} {:>7} {:>8} {:>8.1f} MiB  {}\n", process.pid, process.parent, process.threads.size(),
-                            in_mebibytes(bytes_in(process.pages)), process.is_zombie ? "(has ended)" : printable(process.program.text()));
+                            in_mebibytes(bytes_in(process.pages)),
+                            process.is_zombie ? "(has ended)" : printable(process.program.text()));
     auto files = data_files_of(job);
     if (!files.empty()) text += "\nUSE             BYTES  FILE\n";
     for (const auto* file : files)
-        text += fmt::format("{:<6} {:>14}  {}\n", file->is_output ? "output" : "input", file->stamp.bytes, printable(file->path.text()));
+        text += fmt::format("{:<6} {:>14}  {}\n", file->is_output ? "output" : "input", file->stamp.bytes,
+                            printable(file->path.text()));
     return text;
 }
 

@@ -44,7 +44,9 @@ public:
 
 private:
     static Status naming(pid_t pid, const Status& done) {
-        return done || done.error().what.starts_with("it is damaged") ? done : fail(fmt::format("process {}: {}", pid, done.error().what));
+        return done || done.error().what.starts_with("it is damaged")
+                   ? done
+                   : fail(fmt::format("process {}: {}", pid, done.error().what));
     }
 
     Status for_each_living(const std::function<Status(BlankProcess&)>& work) {
@@ -57,7 +59,8 @@ private:
         using enum TreeStep::Kind;
         if (!made_.contains(step.actor)) return fail("its place in the tree makes no sense");
         auto& actor = made_.at(step.actor);
-        if (step.kind == new_session) return actor.calls.require("making its session", SYS_setsid), actor.calls.status();
+        if (step.kind == new_session)
+            return actor.calls.require("making its session", SYS_setsid), actor.calls.status();
         if (step.kind == join_group)
             return actor.calls.require("joining a process group", SYS_setpgid, 0, step.id), actor.calls.status();
         const auto* saved = saved_.contains(step.id) ? saved_[step.id] : nullptr;
@@ -65,7 +68,8 @@ private:
         auto child = actor.clone(step.id, step.kind == fork_sibling ? CLONE_PARENT : exit_signal);
         if (!child) return std::unexpected(child.error());
         auto& process = made_.insert_or_assign(step.id, std::move(*child)).first->second;
-        if (!saved || saved->is_zombie) return to_end_.emplace_back(step.id, step.kind == fork ? step.actor : 0), Status();
+        if (!saved || saved->is_zombie)
+            return to_end_.emplace_back(step.id, step.kind == fork ? step.actor : 0), Status();
         auto& image = images_[step.id] = Image::decode(saved->image).value_or(Image());
         XsaveLayout theirs(reader_.job().machine.cpu), ours(cpu_features());
         if (theirs != ours) OMX_TRY(convert_vector_states(image, theirs, ours, ours.components() & ~kPkruComponent));
@@ -80,7 +84,8 @@ private:
             made_.at(pid).end(zombie ? zombie->wait_status : 0);
             pollfd ended{pidfd.get(), POLLIN, 0};
             if (pidfd) poll(&ended, 1, -1);
-            if (parent) made_.at(parent).calls.call(SYS_waitid, P_PID, pid, 0, WEXITED | __WALL | (zombie ? WNOWAIT : 0));
+            if (parent)
+                made_.at(parent).calls.call(SYS_waitid, P_PID, pid, 0, WEXITED | __WALL | (zombie ? WNOWAIT : 0));
         }
     }
 
@@ -95,7 +100,8 @@ private:
 
 }  // namespace
 
-Result<ParkedJob> build_tree(const TreePlan& plan, SaveReader& reader, const CapabilitySets& capabilities, TransferMeter& meter) {
+Result<ParkedJob> build_tree(const TreePlan& plan, SaveReader& reader, const CapabilitySets& capabilities,
+                             TransferMeter& meter) {
     return TreeBuilder(reader, meter).build(plan, capabilities);
 }
 

@@ -35,7 +35,13 @@ struct HeldFile {
     [[nodiscard]] bool is_terminal() const {
         auto kind = major(facts.st_rdev), unit = minor(facts.st_rdev);
         // isatty fails after a hang-up.
-        return S_ISCHR(facts.st_mode) && ((kind >= 136 && kind <= 143) || (kind == 4 && unit < 64) || (kind == 5 && unit < 2));
+        return S_ISCHR(facts.st_mode) &&
+               ((kind >= 136 && kind <= 143) || (kind == 4 && unit < 64) || (kind == 5 && unit < 2));
+    }
+    // A restore may override the mode of the user's own files.
+    [[nodiscard]] bool may_be_opened_again() const {
+        return (facts.st_uid == geteuid() && facts.st_gid == getegid()) || (saved.flags & O_PATH) ||
+               access(link.c_str(), R_OK | (writes() ? W_OK : 0)) == 0;
     }
     [[nodiscard]] bool has_its_name() const {
         struct stat named{};
@@ -59,7 +65,8 @@ public:
         for (auto& process : job_.processes)
             for (auto& descriptor : process.descriptors) OMX_TRY(assign(process, descriptor));
         for (const auto& file : held_)
-            if (!file.watched.empty()) return refuse(file.home_pid, file.number, "an epoll that watches a closed descriptor");
+            if (!file.watched.empty())
+                return refuse(file.home_pid, file.number, "an epoll that watches a closed descriptor");
         return {};
     }
 
@@ -77,12 +84,13 @@ private:
         pid_t pid = process.home_pid;
         UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
         for (const auto& [link, number] : descriptors_by_name(HomeTid(pid))) {
-            HeldFile file{UniqueFd(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), number, 0))), pid, number, link,
-                          read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid, number))};
+            HeldFile file{UniqueFd(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), number, 0))), pid, number,
+                          link, read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid, number))};
             if (!file.copy || fstat(file.copy.get(), &file.facts) < 0)
                 return refuse(pid, number, fail_errno("out of reach").error().what);
             auto flags = static_cast<int32_t>(number_in(file.info, "flags", 8));
-            if ((flags & O_ASYNC) || file.info.contains(" LEASE ")) return refuse(pid, number, "set up to send signals");
+            if ((flags & O_ASYNC) || file.info.contains(" LEASE "))
+                return refuse(pid, number, "set up to send signals");
             file.saved = {.flags = flags & ~O_CLOEXEC, .offset = static_cast<int64_t>(number_in(file.info, "pos"))};
             file.watched = epoll_items_in(file.info);
             SavedDescriptor descriptor{number, static_cast<uint32_t>(held_.size()), (flags & O_CLOEXEC) != 0};
@@ -114,7 +122,9 @@ private:
         return fail(fmt::format("a device ({})", printable(file.link)));
     }
 
-    [[nodiscard]] bool is_member(pid_t pid) const { return std::ranges::count(job_.processes, pid, &SavedProcess::pid); }
+    [[nodiscard]] bool is_member(pid_t pid) const {
+        return std::ranges::count(job_.processes, pid, &SavedProcess::pid);
+    }
 
     Result<uint32_t> anonymous_inode(const HeldFile& file) {
         auto object = read_anonymous_inode(file.link, file.info);
@@ -126,8 +136,10 @@ private:
 
     Result<uint32_t> plain_path(const HeldFile& file) {
         bool is_of_proc = file.link.starts_with("/proc/") || file.link == "/proc";
-        auto pid = is_of_proc ? static_cast<pid_t>(std::strtol(file.link.c_str() + file.link.find('c') + 1 + (file.link != "/proc"), nullptr, 10)) : 0;
-        if (is_of_proc ? pid && !is_member(pid) : !file.has_its_name())
+        auto pid = is_of_proc ? static_cast<pid_t>(std::strtol(
+                                    file.link.c_str() + file.link.find('c') + 1 + (file.link != "/proc"), nullptr, 10))
+                              : 0;
+        if (is_of_proc ? pid && !is_member(pid) : !file.has_its_name() || !file.may_be_opened_again())
             return fail(fmt::format("{}, which could not be opened again", printable(file.link)));
         bool is_listed = S_ISDIR(file.facts.st_mode) && file.saved.offset && !is_of_proc;
         return add(SavedPath{RawText(file.link), is_listed ? file.facts.st_ino : 0});
@@ -137,8 +149,12 @@ private:
         // NFS renames an open file instead of deleting it.
         bool is_unnamed = file.facts.st_nlink == 0 || file.link.contains("/.nfs");
         auto other = is_unnamed && file.writes() ? outside_.holder_of(file.link, file.facts.st_ino) : std::nullopt;
-        if (other) return file.leads_out = fmt::format("a deleted file that process {} outside the job has too", other->value), 0;
-        auto object = is_unnamed           ? contents_.add_unnamed_file(file.copy.get(), file.link)
+        if (!is_unnamed && !file.may_be_opened_again())
+            return file.leads_out = fmt::format("{}, which this user could not open again", printable(file.link)), 0;
+        if (other)
+            return file.leads_out = fmt::format("a deleted file that process {} outside the job has too", other->value),
+                   0;
+        auto object = is_unnamed            ? contents_.add_unnamed_file(file.copy.get(), file.link)
                       : file.has_its_name() ? contents_.add_data_file(file.copy.get(), file.link, file.writes())
                                             : fail("which cannot be found by that name");
         return object ? object : fail(fmt::format("{}, {}", printable(file.link), object.error().what));
@@ -153,7 +169,8 @@ private:
         pollfd other_end{file.copy.get(), 0, 0};
         bool leads_out = reader >= 0 && writer >= 0 ? outside_.holder_of(file.link, file.facts.st_ino).has_value()
                                                     : poll(&other_end, 1, 0) == 0;
-        if (leads_out) return file.leads_out = "a pipe to a process outside the job", 0;
+        if (leads_out || (file.has_its_name() && file.facts.st_uid != geteuid()))
+            return file.leads_out = "a pipe to a process outside the job", 0;
         if (auto known = objects_.find(file.id()); known != objects_.end()) return known->second;
         auto saved = read_pipe(file.copy.get(), reader);
         if (!saved) return std::unexpected(saved.error());
@@ -183,14 +200,17 @@ private:
     // The first process that has the file as a standard stream decides which one it is.
     std::optional<uint8_t> stream_number(const HeldFile& file, const SavedDescriptor& descriptor) {
         for (const auto& standard : standard_streams_) {
-            auto is_there = [&](int number) { return number < 3 && standard.at(static_cast<size_t>(number)) == file.id(); };
+            auto is_there = [&](int number) {
+                return number < 3 && standard.at(static_cast<size_t>(number)) == file.id();
+            };
             if (is_there(descriptor.number)) return descriptor.number;
             if (file.is_terminal() && descriptor.number > 2) return SavedStream::kTerminal;
             for (uint8_t number : std::array<uint8_t, 3>{1, 2, 0})
                 if (is_there(number) && (number || !descriptor.number || !file.writes())) return number;
         }
         // A shell keeps a stream there while a command redirects it.
-        for (uint8_t number = file.writes() ? 1 : 0; descriptor.number >= 10 && descriptor.closes_on_exec && number < 3; number++)
+        for (uint8_t number = file.writes() ? 1 : 0; descriptor.number >= 10 && descriptor.closes_on_exec && number < 3;
+             number++)
             if (streams_.try_emplace(number, file.id()).first->second == file.id()) return number;
         return std::nullopt;
     }
@@ -198,7 +218,11 @@ private:
     Status assign_stream(const SavedProcess& process, SavedDescriptor& descriptor, const HeldFile& file) {
         auto number = stream_number(file, descriptor);
         if (!number || (!file.is_terminal() && streams_.try_emplace(*number, file.id()).first->second != file.id()))
-            return refuse(process.home_pid, descriptor.number, file.leads_out);
+            return refuse(process.home_pid, descriptor.number,
+                          descriptor.number < 3 || descriptor.closes_on_exec
+                              ? file.leads_out
+                              : fmt::format("{}; a job that has only inherited it can be started with {}>&-",
+                                            file.leads_out, descriptor.number));
         if (termios modes{}; file.is_terminal() && tcgetattr(file.copy.get(), &modes) == 0) {
             job_.terminal_modes = {modes.c_iflag, modes.c_oflag, modes.c_cflag, modes.c_lflag};
             std::ranges::copy(modes.c_cc, job_.terminal_keys.begin());
@@ -217,8 +241,9 @@ private:
         // An epoll knows a file together with its number, so a process that has it there adds it again.
         std::erase_if(file.watched, [&](const SavedEpollItem& item) {
             kcmp_epoll_slot slot{static_cast<uint32_t>(descriptor.number), static_cast<uint32_t>(item.number), 0};
-            bool is_its = syscall(SYS_kcmp, process.home_pid, process.home_pid, KCMP_EPOLL_TFD, item.number, &slot) == 0 &&
-                          !std::ranges::count(descriptor.watched, item.number, &SavedEpollItem::number);
+            bool is_its =
+                syscall(SYS_kcmp, process.home_pid, process.home_pid, KCMP_EPOLL_TFD, item.number, &slot) == 0 &&
+                !std::ranges::count(descriptor.watched, item.number, &SavedEpollItem::number);
             return is_its && (descriptor.watched.push_back(item), true);
         });
         return {};
@@ -228,7 +253,8 @@ private:
         for (const auto& process : job_.processes) {
             auto& standard = standard_streams_.emplace_back();
             for (const auto& descriptor : process.descriptors)
-                if (descriptor.number < 3) standard.at(static_cast<size_t>(descriptor.number)) = held_[descriptor.file].id();
+                if (descriptor.number < 3)
+                    standard.at(static_cast<size_t>(descriptor.number)) = held_[descriptor.file].id();
         }
     }
 

@@ -100,7 +100,8 @@ Result<uint32_t> FileContents::add_mapped_file(int fd, const MapsEntry& mapping,
     auto bytes = static_cast<uint64_t>(facts.st_size);
     bool is_output = mapping.shared && !(mapping.traits & trait::never_written);
     bool is_installed = lies_below(mapping.path, {"/usr/", "/lib", "/etc/", "/opt/", "/var/cache/"});
-    bool is_copied = is_code || (is_installed && bytes <= kInstalledFileBytes) || (!mapping.shared && bytes <= kSmallFileBytes);
+    bool is_copied =
+        is_code || (is_installed && bytes <= kInstalledFileBytes) || (!mapping.shared && bytes <= kSmallFileBytes);
     if (is_output || !is_copied || indices_.contains({Use::data, {facts.st_dev, facts.st_ino}}))
         return add_data_file(fd, mapping.path, is_output);
     auto index = add(Use::library, fd, SavedLibrary{.path = RawText(mapping.path)});
@@ -153,7 +154,8 @@ Status FileContents::write(SaveWriter& writer, TransferMeter& meter) {
             if (auto written = write_data_file(*data, source, writer, meter); !written)
                 return fail(fmt::format("{}: {}", printable(data->path.text()), written.error().what));
         } else if (auto* library = std::get_if<SavedLibrary>(&objects_[index])) {
-            OMX_TRY(store_file(fd, source.ranges, library->bytes, library->pages, writer, meter, SaveWriter::Zeroes::kept));
+            OMX_TRY(
+                store_file(fd, source.ranges, library->bytes, library->pages, writer, meter, SaveWriter::Zeroes::kept));
         } else {
             auto& file = std::get<SavedUnnamedFile>(objects_[index]);
             if (source.file) OMX_TRY(store_file(fd, {{0, file.bytes}}, file.bytes, file.pages, writer, meter));
@@ -162,7 +164,8 @@ Status FileContents::write(SaveWriter& writer, TransferMeter& meter) {
             for (auto [offset, bytes, address, tid] : source.windows) {
                 auto skipped = std::min(bytes, done - std::min(done, offset));
                 if (skipped < bytes)
-                    OMX_TRY(store_window(tid, {address + skipped, address + bytes}, offset + skipped, file.pages, writer, meter));
+                    OMX_TRY(store_window(tid, {address + skipped, address + bytes}, offset + skipped, file.pages,
+                                         writer, meter));
                 done = std::max(done, offset + bytes);
             }
         }

@@ -66,8 +66,9 @@ Status JobCut::await_answer(pid_t supervisor, Link& link) {
         if (auto report = frame->type == FrameType::library ? from_bytes<FreezeReport>(frame->body) : std::nullopt) {
             held_.insert(report->processes.begin(), report->processes.end());
             for (auto& process : report->dumps) dumps_[process.home_pid] = std::move(process);
-            if (report->dumps.empty() && (report->options.task_memory_bytes ||
-                                          (!options_.task_memory_bytes && std::ranges::count(report->processes, tree_.front().pid))))
+            if (report->dumps.empty() &&
+                (report->options.task_memory_bytes ||
+                 (!options_.task_memory_bytes && std::ranges::count(report->processes, tree_.front().pid))))
                 options_ = report->options;
             deadline = monotonic_seconds() + kFreezePatienceS;
         }
@@ -76,9 +77,10 @@ Status JobCut::await_answer(pid_t supervisor, Link& link) {
         if (said->step == MovedFrame::Step::failed)
             return std::unexpected(Error{said->text, said->text == kSavedByAnother ? EBUSY : 0});
         if (said->step == MovedFrame::Step::done)
-            return said->text == kFreezeStepDone
-                       ? Status()
-                       : fail("a release before 0.4 has started it; `omxsup detach` its processes, and save it by its pid");
+            return said->text == kFreezeStepDone ? Status()
+                                                 : fail(
+                                                       "a release before 0.4 has started it; `omxsup detach` its "
+                                                       "processes, and save it by its pid");
         if (said->bytes != last.bytes) deadline = monotonic_seconds() + kFreezePatienceS;
         std::ignore = meter_.add(said->bytes - std::min(said->bytes, last.bytes));
         last = std::move(*said);
@@ -122,8 +124,10 @@ Status JobCut::supervise_untraced(const std::vector<TreeMember>& tree) {
         if (!member.tracer.value && !member.is_zombie) untraced.push_back(member.pid);
     if (untraced.empty()) return {};
     RunOptions options{.is_trial = true, .is_only_for_save = true, .command = {"save"}};
-    auto supervisor = start_supervisor(options, [&](Features) { return seize_untraced(untraced); }, SupervisorMemory::copy);
-    if (!supervisor) return supervisor.error().what == kChangesSupervisor ? Status() : std::unexpected(supervisor.error());
+    auto supervisor =
+        start_supervisor(options, [&](Features) { return seize_untraced(untraced); }, SupervisorMemory::copy);
+    if (!supervisor)
+        return supervisor.error().what == kChangesSupervisor ? Status() : std::unexpected(supervisor.error());
     if (auto known = KnownProcess::of(*supervisor)) own_supervisors_.push_back(*known);
     return connect(supervisor->value);
 }
@@ -160,7 +164,8 @@ Status JobCut::freeze() {
 Status JobCut::dump(SavedJob& job) {
     OMX_TRY(ask_all(JobRequest::dump));
     for (const auto& member : tree_) {
-        if (!member.is_zombie && !dumps_.contains(member.pid.value)) return refusal_about(member.pid.value, "it has ended");
+        if (!member.is_zombie && !dumps_.contains(member.pid.value))
+            return refusal_about(member.pid.value, "it has ended");
         auto& process = job.processes.emplace_back(std::move(dumps_[member.pid.value]));
         process.home_pid = member.pid.value, process.is_zombie = member.is_zombie;
         if (auto described = describe_process(process, tree_.front().pid); !described)

@@ -76,7 +76,8 @@ Result<SavedPipe> read_pipe(int any_end, int reader) {
     auto size = static_cast<size_t>(bytes);
     pipe.content.bytes.resize(size);
     // A pipe of packets gives them one by one.
-    if (tee(reader, to.get(), size, SPLICE_F_NONBLOCK) != bytes || read(from.get(), pipe.content.bytes.data(), size) != bytes)
+    if (tee(reader, to.get(), size, SPLICE_F_NONBLOCK) != bytes ||
+        read(from.get(), pipe.content.bytes.data(), size) != bytes)
         return fail("a pipe whose content cannot be copied");
     return pipe;
 }
@@ -90,7 +91,8 @@ Result<UnixSocket> inspect_socket(int fd, uint64_t inode) {
               {AF_UNIX, 0, 0, ~0U, static_cast<uint32_t>(inode), UDIAG_SHOW_PEER | UDIAG_SHOW_RQLEN, {~0U, ~0U}}};
     UniqueFd kernel(socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
     Bytes answer(4096);
-    auto got = send(kernel.get(), &request, sizeof request, 0) > 0 ? recv(kernel.get(), answer.data(), answer.size(), 0) : -1;
+    auto got =
+        send(kernel.get(), &request, sizeof request, 0) > 0 ? recv(kernel.get(), answer.data(), answer.size(), 0) : -1;
     Reader in(View(answer).first(static_cast<size_t>(std::max<ssize_t>(got, 0))));
     if (in.get<nlmsghdr>().nlmsg_type != SOCK_DIAG_BY_FAMILY)
         return fail("a Unix socket, about which this kernel does not tell (it needs the module unix_diag)");
@@ -101,7 +103,8 @@ Result<UnixSocket> inspect_socket(int fd, uint64_t inode) {
         Reader value(in.raw(RTA_ALIGN(attribute.rta_len) - sizeof attribute));
         if (attribute.rta_type == UNIX_DIAG_PEER) socket.is_connected = true, socket.peer = value.get<uint32_t>();
         if (attribute.rta_type == UNIX_DIAG_SHUTDOWN) socket.shutdown = value.get<uint8_t>();
-        if (attribute.rta_type == UNIX_DIAG_RQLEN) socket.waiting = value.get<uint32_t>(), socket.backlog = value.get<int32_t>();
+        if (attribute.rta_type == UNIX_DIAG_RQLEN)
+            socket.waiting = value.get<uint32_t>(), socket.backlog = value.get<int32_t>();
     }
     return socket;
 }
@@ -127,7 +130,8 @@ Result<SavedListener> read_listener(int fd, const UnixSocket& socket) {
     sockaddr_un address{};
     socklen_t size = sizeof address;
     getsockname(fd, reinterpret_cast<sockaddr*>(&address), &size);
-    std::string_view name(std::data(address.sun_path), std::min(size - sizeof address.sun_family, sizeof address.sun_path));
+    std::string_view name(std::data(address.sun_path),
+                          std::min(size - sizeof address.sun_family, sizeof address.sun_path));
     if (!name.starts_with('/') && !name.starts_with('\0')) return fail("a socket that listens at a relative path");
     return SavedListener{socket.type, socket.backlog, RawText(name)};
 }
@@ -149,7 +153,8 @@ std::vector<SavedLock> locks_in(const std::string& info) {
         std::istringstream words(line);
         std::string label, skipped, kind, access, last;
         SavedLock lock;
-        if (!(words >> label >> skipped >> kind >> skipped >> access >> skipped >> skipped >> lock.start >> last) || label != "lock:")
+        if (!(words >> label >> skipped >> kind >> skipped >> access >> skipped >> skipped >> lock.start >> last) ||
+            label != "lock:")
             continue;
         using enum SavedLock::Kind;
         lock.kind = kind == "FLOCK" ? flock : kind == "POSIX" ? of_process : of_open_file;
@@ -167,7 +172,8 @@ std::vector<SavedEpollItem> epoll_items_in(const std::string& info) {
         std::istringstream words(line);
         std::string label, skipped;
         SavedEpollItem item;
-        if (words >> label >> item.number >> skipped >> std::hex >> item.events >> skipped >> item.data && label == "tfd:")
+        if (words >> label >> item.number >> skipped >> std::hex >> item.events >> skipped >> item.data &&
+            label == "tfd:")
             items.push_back(item);
     }
     return items;

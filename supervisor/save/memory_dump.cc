@@ -101,10 +101,12 @@ Result<MemoryDump> MemoryDump::plan(SavedProcess& process, FileContents& files, 
         auto why = why_not_saved(mapping, includes_secrets);
         for (auto [start, end] : without({{mapping.start, mapping.end}}, {vdsos.ours})) {
             Region region{start, end, mapping.prot, {}, -1, mapping.offset, mapping.traits & trait::all};
-            auto added = why.empty() ? dump.add(mapping, region, tid, code.contains(mapping.id()), files, outside) : fail(why);
+            auto added =
+                why.empty() ? dump.add(mapping, region, tid, code.contains(mapping.id()), files, outside) : fail(why);
             if (!added)
                 return fail(fmt::format("its memory at {:x}-{:x} ({}) {}", start, end,
-                                        mapping.path.empty() ? "anonymous" : printable(mapping.path), added.error().what));
+                                        mapping.path.empty() ? "anonymous" : printable(mapping.path),
+                                        added.error().what));
         }
     }
     std::ranges::sort(dump.image_.regions, {}, &Region::start);
@@ -126,7 +128,8 @@ Status MemoryDump::write(SavedProcess& process, SaveWriter& writer, TransferMete
         auto [address, pages] = **run;
         if (pages.empty()) continue;
         bool is_of_file = std::ranges::upper_bound(own_, address, {}, &PageRange::end)->of_file;
-        OMX_TRY(writer.add(process.pages, address, pages, is_of_file ? SaveWriter::Zeroes::kept : SaveWriter::Zeroes::skipped));
+        OMX_TRY(writer.add(process.pages, address, pages,
+                           is_of_file ? SaveWriter::Zeroes::kept : SaveWriter::Zeroes::skipped));
         OMX_TRY(meter.add(pages.size()));
     }
     if (!vdso_copy_at_) return {};
@@ -134,7 +137,8 @@ Status MemoryDump::write(SavedProcess& process, SaveWriter& writer, TransferMete
     copy.resize(whole_pages(copy.size()));
     PageRuns runs;
     OMX_TRY(writer.add(runs, vdso_copy_at_, copy, SaveWriter::Zeroes::skipped));
-    process.pages.insert(std::ranges::upper_bound(process.pages, vdso_copy_at_, {}, &PageRun::at), runs.begin(), runs.end());
+    process.pages.insert(std::ranges::upper_bound(process.pages, vdso_copy_at_, {}, &PageRun::at), runs.begin(),
+                         runs.end());
     return {};
 }
 

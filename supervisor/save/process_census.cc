@@ -48,7 +48,8 @@ Status check_surroundings(HomeTid tid, HomePid pid, HomePid first) {
     HomeTid self(getpid()), model(is_in_restored_job(first) ? first.value : self.value);
     for (std::string_view kind : {"user", "mnt", "pid", "pid_for_children", "time", "time_for_children"})
         if (namespace_of(tid, kind) != namespace_of(model, kind.substr(0, kind.find('_'))))
-            return fail(fmt::format("it has a {} namespace of its own, as in a container", kind.substr(0, kind.find('_'))));
+            return fail(
+                fmt::format("it has a {} namespace of its own, as in a container", kind.substr(0, kind.find('_'))));
     for (std::string_view kind : {"net", "ipc", "uts"})
         if (namespace_of(tid, kind) != namespace_of(self, kind))
             return fail(fmt::format("it has a {} namespace of its own, as in a container", kind));
@@ -98,7 +99,8 @@ std::vector<TreeMember> find_tree(const std::vector<HomePid>& seeds, const std::
     };
     std::erase_if(tops, has_top_above);
     // The leader of a session is older than its members.
-    std::ranges::stable_sort(tops, {}, [&](HomePid pid) { return pid == seeds.front() ? 0 : TaskStat(pid)[TaskStat::began]; });
+    std::ranges::stable_sort(tops, {},
+                             [&](HomePid pid) { return pid == seeds.front() ? 0 : TaskStat(pid)[TaskStat::began]; });
     std::vector<TreeMember> tree;
     for (auto top : tops) {
         if (!seen.insert(top).second) continue;
@@ -134,7 +136,8 @@ Status describe_process(SavedProcess& process, HomePid first) {
     if (!is_same_place(directory + "cwd", cwd))
         return fail(fmt::format("its working directory {} has been removed or cannot be reached", printable(cwd)));
     auto program = std::filesystem::read_symlink(directory + "exe", error).string();
-    if (constexpr std::string_view kGone = " (deleted)"; program.ends_with(kGone)) program.resize(program.size() - kGone.size());
+    if (constexpr std::string_view kGone = " (deleted)"; program.ends_with(kGone))
+        program.resize(program.size() - kGone.size());
     process.directory = RawText(cwd), process.program = RawText(program);
     return {};
 }

@@ -14,6 +14,7 @@
 #include "protocol/security/hex.h"
 #include "supervisor/base/output.h"
 #include "supervisor/host/self_spawn.h"
+#include "supervisor/restore/job_init.h"
 #include "supervisor/save/descriptor_dump.h"
 #include "supervisor/save/job_cut.h"
 #include "supervisor/save/memory_dump.h"
@@ -30,15 +31,20 @@ Result<JobIdentity> job_to_save(Loop& loop, const std::string& word) {
     ids.reserve(named.size());
     for (const auto* job : named) ids.push_back(job->identity.id);
     if (named.size() > 1)
-        return fail(fmt::format("{} jobs are called '{}'; give the id of one: {}", ids.size(), printable(word), fmt::join(ids, " ")));
-    if (!named.empty() && named.front()->uid != geteuid()) return fail("that job is another user's; save it as that user");
+        return fail(fmt::format("{} jobs are called '{}'; give the id of one: {}", ids.size(), printable(word),
+                                fmt::join(ids, " ")));
+    if (!named.empty() && named.front()->uid != geteuid())
+        return fail("that job is another user's; save it as that user");
     if (!named.empty()) return named.front()->identity;
     HomePid pid;
-    bool is_number = std::from_chars(word.data(), word.data() + word.size(), pid.value).ptr == word.data() + word.size();
+    bool is_number =
+        std::from_chars(word.data(), word.data() + word.size(), pid.value).ptr == word.data() + word.size();
     for (const auto& job : running)
         if (is_number && job.processes.contains(pid))
-            return fail(fmt::format("process {0} is only a part of job {1}; save that as `omxsup save {1} FILE`", word, job.identity.id));
-    if (!is_number || pid.value <= 0 || TaskStatus(pid).number("Tgid") != pid.value) return fail(no_such_job(running, word));
+            return fail(fmt::format("process {0} is only a part of job {1}; save that as `omxsup save {1} FILE`", word,
+                                    job.identity.id));
+    if (!is_number || pid.value <= 0 || TaskStatus(pid).number("Tgid") != pid.value)
+        return fail(no_such_job(running, word));
     return JobIdentity::create("", command_line_at_home(pid), pid);
 }
 
@@ -79,7 +85,8 @@ struct SaveOutcome {
     uint64_t written_bytes = 0;
 };
 
-Status write_frozen(SavedJob& job, FileContents& files, const FreezeTerms& terms, SaveWriter& writer, TransferMeter& meter) {
+Status write_frozen(SavedJob& job, FileContents& files, const FreezeTerms& terms, SaveWriter& writer,
+                    TransferMeter& meter) {
     OutsideHolders outside(job.processes);
     note_terminal(job);
     OMX_TRY(plan_tree(job));
@@ -144,13 +151,17 @@ int save_main(const SaveOptions& options) {
     auto loop = Loop::make(LoopKind::epoll);
     auto job = loop ? job_to_save(**loop, options.job) : std::unexpected(loop.error());
     if (!job) return exit_status_after(job.error());
+    if (auto possible = options.ends_job ? JobInit::check_namespaces() : Status(); !possible)
+        return exit_status_after({possible.error().what + "; for another machine, save the job without --exit"});
     TransferMeter::catch_interrupts();
     auto outcome = save_job(**loop, *job, options, false);
     if (!outcome && outcome.error().code == EINPROGRESS) return exit_status_after(outcome.error());
-    if (!outcome) return exit_status_after({fmt::format("job {} is not saved: {}", printable(options.job), outcome.error().what)});
+    if (!outcome)
+        return exit_status_after(
+            {fmt::format("job {} is not saved: {}", printable(options.job), outcome.error().what)});
     bool has_ended = options.ends_job && !TransferMeter::is_interrupted();
-    fmt::print("job {} is saved in {} ({} process{}, {:.1f} MiB), and {}\n", printable(options.job), printable(options.file),
-               outcome->processes, outcome->processes == 1 ? "" : "es",
+    fmt::print("job {} is saved in {} ({} process{}, {:.1f} MiB), and {}\n", printable(options.job),
+               printable(options.file), outcome->processes, outcome->processes == 1 ? "" : "es",
                static_cast<double>(outcome->written_bytes) / (1 << 20), has_ended ? "has ended" : "runs on");
     return 0;
 }

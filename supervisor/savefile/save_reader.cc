@@ -23,7 +23,8 @@ Result<UniqueFd> open_save_file(const std::string& path, int access) {
     if (!file || fstat(file.get(), &facts) < 0) return fail(std::strerror(errno));
     if (!S_ISREG(facts.st_mode)) return fail("it is not a regular file");
     if (facts.st_uid != geteuid())
-        return fail(fmt::format("it belongs to user {}, and would run that user's code with your rights", facts.st_uid));
+        return fail(
+            fmt::format("it belongs to user {}, and would run that user's code with your rights", facts.st_uid));
     if (facts.st_mode & (S_IWGRP | S_IWOTH))
         return fail("other users can write to it; if you are sure that none has, use `chmod 600` on it");
     if (flock(file.get(), (access == O_RDONLY ? LOCK_SH : LOCK_EX) | LOCK_NB) < 0 && errno == EWOULDBLOCK)
@@ -45,7 +46,8 @@ Result<SaveReader> SaveReader::read(UniqueFd file) {
     if (!header) return std::unexpected(header.error());
     bytes.resize(whole_pages(header->manifest_bytes));
     OMX_TRY(read_fully(file.get(), bytes, header->manifest_at));
-    if (checksum_of(bytes) != header->manifest_checksum) return fail("it is damaged: its manifest has a wrong checksum");
+    if (checksum_of(bytes) != header->manifest_checksum)
+        return fail("it is damaged: its manifest has a wrong checksum");
     auto job = SavedJob::decode(View(bytes).first(header->manifest_bytes));
     if (!job) return fail("it is damaged: " + job.error().what);
     if (job->digests.size() > header->file_bytes / kPage) return fail("it is damaged: it lacks pages");

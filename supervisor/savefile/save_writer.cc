@@ -101,7 +101,8 @@ Status SaveWriter::write(View bytes, uint64_t offset) {
     if (auto written = write_fully(file_.get(), bytes, offset); !written) return failure(written.error().what);
     written_bytes_ += bytes.size(), unflushed_bytes_ += bytes.size();
     // The disk works while the next pages are read.
-    if (unflushed_bytes_ >= kFlushBytes) unflushed_bytes_ = 0, sync_file_range(file_.get(), 0, 0, SYNC_FILE_RANGE_WRITE);
+    if (unflushed_bytes_ >= kFlushBytes)
+        unflushed_bytes_ = 0, sync_file_range(file_.get(), 0, 0, SYNC_FILE_RANGE_WRITE);
     return {};
 }
 

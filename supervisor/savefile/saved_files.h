@@ -34,8 +34,8 @@ struct ChangeStamp {
     OMX_FIELDS(inode, bytes, mtime_ns, ctime_ns, is_distinct)
 
     [[nodiscard]] bool proves_unchanged(const ChangeStamp& now) const {
-        return is_distinct && std::tie(inode, bytes, mtime_ns, ctime_ns) ==
-                                  std::tie(now.inode, now.bytes, now.mtime_ns, now.ctime_ns);
+        return is_distinct &&
+               std::tie(inode, bytes, mtime_ns, ctime_ns) == std::tie(now.inode, now.bytes, now.mtime_ns, now.ctime_ns);
     }
 };
 

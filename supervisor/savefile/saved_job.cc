@@ -45,9 +45,8 @@ Status check_process(const SavedProcess& process, const SavedJob& job, std::set<
     auto image = Image::decode(process.image);
     if (!image) return std::unexpected(image.error());
     if (image->threads.size() != process.threads.size() || image->threads.front().tid.value != process.pid ||
-        image->pid.value != process.pid || !std::ranges::all_of(image->threads, [&](auto& each) {
-            return is_new(each.tid.value);
-        }))
+        image->pid.value != process.pid ||
+        !std::ranges::all_of(image->threads, [&](auto& each) { return is_new(each.tid.value); }))
         return fail("bad threads");
     for (const auto& file : image->files)
         if (file.handle >= job.objects.size()) return fail("bad mapped file");

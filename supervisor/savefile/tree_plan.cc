@@ -21,7 +21,8 @@ public:
         for (auto process = job.processes.rbegin(); process != job.processes.rend(); ++process) {
             if (!leads_session(*process)) born_in_[process->pid] = process->session;
             auto born = born_in_.find(process->pid);
-            if (born != born_in_.end() && born->second != process->parent) born_in_.emplace(process->parent, born->second);
+            if (born != born_in_.end() && born->second != process->parent)
+                born_in_.emplace(process->parent, born->second);
         }
     }
 

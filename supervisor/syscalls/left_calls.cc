@@ -67,6 +67,21 @@ bool may_be_left(const DeputyThread& t) {
     return (!t.call.active()->written && begins_again_unseen(t.call.active()->call.nr, t.call.active()->call.guest)) || finishes_at_home(t);
 }
 
+bool may_put_write_aside(const DeputyThread& t) {
+    const auto& h = t.process->homecoming;
+    if (!h || h->state.kind() != MigrationKind::incoming || h->state.phase() != MigrationPhase::dumping || !h->image ||
+        h->is_recovery || h->dies.value || !t.call.runs_guest_call())
+        return false;
+    const auto& active = *t.call.active();
+    bool is_write = active.call.nr == SYS_write || active.call.nr == SYS_writev || active.call.nr == SYS_sendto;
+    return is_write && active.written && active.arena && active.arena->after.empty() && !active.over_at && !t.signals_met;
+}
+
+void take_up_writes(DeputyProcess& p, DeputyInjector& injector) {
+    for (auto& [tid, t] : p.threads)
+        if (t->call.aside() && t->call.is_idle()) injector.post(*t, {t->call.take_up()}, true);
+}
+
 // At the stop. What the kernel has left undone begins anew; what remains of its time: keep_result.
 void leave_call(DeputyThread& t) {
     if (!t.call.runs_guest_call()) return;

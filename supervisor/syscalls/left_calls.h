@@ -4,6 +4,8 @@
 
 namespace omx {
 
+class DeputyInjector;
+
 void leave_calls(DeputyProcess&);
 void leave_call(DeputyThread&);
 bool may_be_left(const DeputyThread&);
@@ -11,5 +13,10 @@ bool goes_on_alone(const DeputyThread&);
 std::optional<TimeLeft> time_left_of(const ActiveCall&, uint16_t restart);
 void keep_result(DeputyThread&);
 void keep_result(DeputyThread&, const ActiveCall&, const ReplyHead&);
+// A half-done write cannot be left, but its rest can wait while the deputy maps the memory of a process that comes
+// home.
+bool may_put_write_aside(const DeputyThread&);
+// That migration has been committed or aborted.
+void take_up_writes(DeputyProcess&, DeputyInjector&);
 
 }  // namespace omx
