@@ -21,7 +21,8 @@ POLICY_V1 = os.path.join(os.path.dirname(__file__), "..", "samples", "policy-v1.
 
 FLAGS = {
     "run": "--on --to --local-node --home --stats --trace --limit --grace --insecure --allow-richer-cpus "
-           "--lock --nodes --cpu-bound --io-bound --wide --summary --timeline --recover --memory --name",
+           "--lock --nodes --cpu-bound --io-bound --wide --summary --timeline --recover --memory --name "
+           "--save-to --save-every --save-secrets",
     "node": "--listen --name --low-latency --insecure --all-cpus --cache-bytes --lazy-above --lazy-bytes "
             "--join --discover --export --cpus --max-jobs --max-jobs-per-user --token --system "
             "--max-memory --job-memory --max-processes --job-processes --guest-nice --metrics --log "
@@ -45,6 +46,9 @@ FLAGS = {
     "checkpoint": "--json",
     "jobs": "-a --all --json",
     "cancel": "--kill-after",
+    "save": "--exit --save-secrets",
+    "restore": "--truncate-outputs --info --json --name --on --to --local-node --home --nodes --recover --save-to "
+               "--save-every --save-secrets --no-save --grace --allow-richer-cpus --insecure",
 }
 CLUSTER_FLAGS = {
     "init": "--name --listen --no-start", "add": "--restart --force --submit-only", "upgrade": "", "start": "",
@@ -81,6 +85,10 @@ STATS_LINK = typed(int, "bytes_to_node bytes_to_home frames_to_node frames_to_ho
                         "bytes_saved_to_node bytes_saved_to_home")
 STATS_CALL = typed(int, "count forwarded served_on_node told bytes_to_home bytes_to_node home_us")
 STATS_PROCESS = typed(int, "pid wall_us user_us system_us max_rss_kib") | typed(str, "program where reason")
+SAVE = (typed(int, "version bytes saved_ms save_every_s") | typed(str, "id name command home kernel")
+        | typed(list, "processes files") | {"saves_itself": bool})
+SAVE_PROCESS = typed(int, "pid parent threads memory_bytes") | typed(str, "program directory")
+SAVE_FILE = {"path": str, "bytes": int, "output": bool}
 
 
 class Script:
@@ -410,6 +418,46 @@ def case_interface_of_attach(ctx):
     script.ends(shell, 7, given=b"\n")
     script.ends(command, 0)
     script.fails("attach", 999999999, "--to", alpha)
+
+
+def case_interface_of_save_and_restore(ctx):
+    script = Script(ctx)
+    path, log = (os.path.join(ctx.stage.work, name) for name in ("job.omx", "log"))
+
+    def start(*options):
+        job = script.start("run", "--local-node", "--name=sweep", *options, "--", "sh", "-c",
+                           "exec 3>log; echo text >&3; echo ready; read line; exit 7")
+        script.says(job, "ready")
+        return job
+
+    def describe(job, **wanted):
+        job.wait(ctx.stage.timeout_s)
+        script.ends(job, -signal.SIGKILL)
+        ctx.complaints += ctx.stage.leftover_processes()
+        info = json.loads(script.call("restore", "--info", "--json", "job.omx")[0])
+        script.has(info, SAVE)
+        script.has(info["processes"][0], SAVE_PROCESS)
+        script.has(info["files"][0], SAVE_FILE)
+        wanted |= {"version": 1, "name": "sweep", "bytes": os.path.getsize(path), "kernel": os.uname().release,
+                   "files": [{"path": log, "bytes": 5, "output": True}]}
+        seen = [(each["pid"], each["threads"], each["directory"]) for each in info["processes"]]
+        ctx.expect(info | wanted == info and seen == [(job.pid, 1, ctx.stage.work)], f"--info gives {info}")
+    job = start()
+    script.call("save", "sweep", "job.omx", out=r"\Ajob sweep is saved in job.omx \(1 process, .*\), and runs on$")
+    script.call("save", "--exit", job.pid, "job.omx", out=", and has ended$")
+    describe(job, saves_itself=False, save_every_s=0)
+    script.call("jobs", "--all", out=r" sweep .* saved ")
+    script.call("restore", "--info", "job.omx", out=rf"(?s)\(sweep\).*^ *{job.pid} .*^output +5 +{log}$")
+    for options in [], ["--home"], ["--local-node", "--name=other"]:
+        script.call("restore", *options, "job.omx", status=7, given=b"\n")
+        ctx.complaints += ctx.stage.leftover_processes()
+    job = start("--save-to=job.omx", "--save-every=1.5h")
+    job.terminate()
+    describe(job, saves_itself=True, save_every_s=5400)
+    for line in ("save", "save sweep", "save unknown job.omx", "restore", "restore none.omx", "restore --json job.omx",
+                 "restore --no-save --save-to=x job.omx", "run --save-every=30m true",
+                 "run --save-to=x --save-every=30 true", "run --save-to=missing/x true", "run --save-to=log true"):
+        script.fails(*line.split())
 
 
 def policy_path(ctx, directory):

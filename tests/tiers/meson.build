@@ -70,7 +70,8 @@ waiting_cases = '''
 soak_cases = '''
   moved_hundreds_of_times attached_over_a_network_that_breaks next_node_that_dies_at_any_moment
   programs_work_in_the_mount_while_they_are_moved ten_thousand_forks_in_a_row
-  a_chain_is_never_wrong_in_a_thousand_cuts_with_keys
+  a_chain_is_never_wrong_in_a_thousand_cuts_with_keys a_restored_numpy_simulation_gives_its_native_result
+  a_restored_mclapply_gives_its_native_result
 '''.split()
 
 # Cases that measure the load of the machine, or hold a process in its exec, which disturbs every search of /proc.
@@ -86,7 +87,7 @@ alone_cases = '''
   separate_jobs_wait_for_memory_and_say_so a_job_keeps_its_queue_while_the_daemon_is_gone forks_wait_for_memory
   tasks_that_wait_for_each_other_all_begin a_guest_returns_for_its_calls_and_leaves_when_it_computes
   tasks_that_read_pipes_wait_for_memory an_ushered_process_that_waits_in_a_read_is_recovered_on_another_node
-  a_process_is_asked_to_move_while_it_waits_for_a_file_server
+  a_process_is_asked_to_move_while_it_waits_for_a_file_server tasks_in_the_queue_are_saved_and_keep_waiting
 '''.split()
 
 # Likewise, but only the soak runs them.
