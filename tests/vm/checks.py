@@ -122,7 +122,24 @@ def check_keys_of_the_last_release_on_nfs(lab):
     lab.here.put(lab.release(), OLD)
     lab.cluster(user, OLD)
     before = names_and_keys(lab, user)
-    expect(list(before) == ["vm1"], f"the old release has made {before}")
+    expect(sorted(before) == BOTH, f"the old release has made {before}")
+    expect(lab.here.run(user, "omxsup cluster upgrade").count("is upgraded") == 2, "a node is not upgraded")
+    after = names_and_keys(lab, user)
+    expect(after == before, f"{before} has become {after}")
+    lab.await_nodes(user, BOTH)
+    Job(lab.here, user, "--on vm2").await_place("vm2").finish()
+
+
+def check_one_key_for_all_machines_on_nfs(lab):
+    mount_shared_homes(lab)
+    user = lab.account("/homes")
+    lab.here.put(lab.release(), OLD)
+    # Release 0.2.0 bound neither the key nor the unit to a machine, and an upgrade leaves the key so.
+    lab.here.run(user, f"{OLD} cluster init; rm .config/omxsup/machine; "
+                       "sed -i /^ConditionHost=/d .config/systemd/user/omxsup-cluster.service")
+    lab.there.run(user, "systemctl --user start omxsup-cluster")
+    before = names_and_keys(lab, user)
+    expect(list(before) == ["vm1"], f"the machines do not share a key: {before}")
     lab.here.run(user, "omxsup cluster upgrade; omxsup cluster add vm2")
     after = names_and_keys(lab, user)
     expect(sorted(after) == BOTH and after["vm1"] == before["vm1"], f"{before} has become {after}")
@@ -146,8 +163,26 @@ def check_an_upgrade_loses_no_process(lab):
     expect(lab.here.run(user, "omxsup cluster upgrade").count("up to date") == 2, "a second upgrade restarts nodes")
     versions = {machine.run(user, "omxsup --version") for machine in lab.machines}
     expect(len(versions) == 1, f"the machines' commands differ: {versions}")
+    jobs[0].move_to("vm2")
     for job in jobs:
         job.finish()
+        expect("checkpoint" not in job.read("messages"), f"a process has been lost: {job.read('messages')}")
+
+
+def check_jobs_and_nodes_of_different_releases(lab):
+    user = lab.account()
+    lab.here.put(lab.release(), OLD)
+    lab.cluster(user, OLD)
+
+    def travel(omxsup):
+        lab.await_nodes(user, BOTH, omxsup)
+        job = Job(lab.here, user, "--on vm2 --recover=auto", omxsup).await_place("vm2")
+        job.move_to("home").move_to("vm2")
+        expect("has a new checkpoint" in lab.here.run(user, f"{omxsup} checkpoint {job.pid}"), "it has no checkpoint")
+        job.finish()
+    travel("omxsup")
+    lab.here.run(user, "omxsup cluster upgrade")
+    travel(OLD)
 
 
 def pinned_guests(lab, user):

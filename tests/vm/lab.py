@@ -32,6 +32,10 @@ class Job:
         await_value(lambda: (self.place(), self.read("messages")), lambda seen: seen[0] == place, f"the job on {place}")
         return self
 
+    def move_to(self, place):
+        self.machine.run(self.user, f"{self.omxsup} migrate {self.pid} {place}")
+        return self.await_place(place)
+
     def finish(self):
         self.machine.run(self.user, f"touch {self.directory}/stop")
         status = await_value(lambda: self.read("status"), bool, "the job's end")
