@@ -15,6 +15,9 @@
 
 namespace omx {
 
+// Whether the queue counts a process as a task. A save keeps that.
+enum class QueueStanding : uint8_t { none, admitted, waiting };
+
 // A process that a job begins with, seized already.
 struct HeldProcess {
     HomePid pid;
@@ -26,6 +29,7 @@ struct HeldProcess {
     UniqueFd handover_lock{};        // held until the job answers commands
     bool was_in_job = false;         // it stays in this one even if it can't leave
     std::vector<CpuFeatures> cpu_suspects{};  // As its former supervisor has learnt them.
+    QueueStanding in_queue{};
 };
 
 // Sent to a supervisor, it lets go of all who are at home.

@@ -192,6 +192,7 @@ CLI::App* add_run(CLI::App& app, Parsed& p) {
     add_recover_option(*run, steering.recover);
     auto [save_to, save_every] = add_save_options(*run, p.run.saves);
     save_every->needs(save_to);
+    run->get_option("--save-secrets")->needs(save_to);
     add_grace_option(*run, p.run.grace_s);
     add_insecure_flag(*run, p);
     add_richer_cpus_flag(*run, p.run.allows_richer_cpus);

@@ -222,6 +222,36 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
                        .lineage = task->is_fork ? lineage_of(p.pid) : 0};
 }
 
+QueueStanding Dispatcher::standing_of(HomePid pid) const {
+    const auto* task = tasks_.find(pid);
+    return holds(pid)                ? QueueStanding::waiting
+           : task && task->is_queued ? QueueStanding::admitted
+                                     : QueueStanding::none;
+}
+
+// Those that run come first, so that the queue knows of their memory.
+void Dispatcher::resume_queue() {
+    for (const auto& held : setup_.held) {
+        auto* p = table_.process(held.pid);
+        if (held.in_queue == QueueStanding::none || !p || !p->balanced) continue;
+        double now = monotonic_seconds();
+        HomePid parent(static_cast<pid_t>(TaskStatus(p->pid).number("PPid").value_or(0)));
+        if (table_.process(parent)) tasks_.on_fork(parent, p->pid, now);
+        tasks_.on_exec(p->pid, program_key(p->pid, p->program), 0, now);
+        held.in_queue == QueueStanding::waiting ? to_hold_again_.insert(p->pid).second : enqueue_again(*p, true);
+    }
+}
+
+bool Dispatcher::holds_again(Process& p) { return to_hold_again_.erase(p.pid) && enqueue_again(p, false); }
+
+bool Dispatcher::enqueue_again(Process& p, bool has_begun) {
+    auto request = request_for(p);
+    if (!request) return false;
+    tasks_.set_queued(p.pid, true);
+    request->has_begun |= has_begun;
+    return starts_.request(p, std::move(*request));
+}
+
 // Returns whether it is held.
 bool Dispatcher::enqueue(Process& p) {
     auto request = request_for(p);

@@ -1,6 +1,7 @@
 // Follows the tasks of a balanced job, and finds out what each new one needs. Each supervisor follows its own tasks,
 // and the leader asks for their places. It owns the forecasts, and may call every component.
 #pragma once
+#include "supervisor/base/job_setup.h"
 #include "supervisor/cluster/forecasts.h"
 #include "supervisor/cluster/task_starts.h"
 
@@ -37,6 +38,11 @@ public:
     void renew_forecasts();
     [[nodiscard]] bool holds(HomePid pid) const { return starts_.queue().held().contains(pid); }
 
+    [[nodiscard]] QueueStanding standing_of(HomePid) const;
+    // For a restored job. A task that was waiting is held at its first stop, if `holds_again` returns true then.
+    void resume_queue();
+    bool holds_again(Process&);
+
     bool keeps_guest(Process&);
     Destination choose(Process&);
 
@@ -48,6 +54,7 @@ private:
     // Empty if the task is known to be too small for the queue.
     std::optional<TaskRequest> request_for(Process&);
     bool enqueue(Process&);
+    bool enqueue_again(Process&, bool has_begun);
 
     const JobSetup& setup_;
     SupervisorGroup& group_;
@@ -61,6 +68,7 @@ private:
     Forecasts forecasts_{forecast_file()};
     std::set<uint64_t> kinds_;   // Of the unknown tasks that have begun.
     std::set<HomePid> exiting_;  // Tasks at home, which hold their memory until they are gone.
+    std::set<HomePid> to_hold_again_;
     bool has_new_forecast_ = false;
     double next_save_ = 0, next_guess_ = 0;
 };

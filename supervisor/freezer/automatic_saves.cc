@@ -10,6 +10,7 @@
 #include "supervisor/freezer/freeze_requests.h"
 #include "supervisor/group/supervisor_group.h"
 #include "supervisor/host/self_spawn.h"
+#include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/dispositions.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
@@ -30,6 +31,7 @@ AutomaticSaves::AutomaticSaves(JobSetup& setup, Loop& loop, SupervisorGroup& gro
 
 AutomaticSaves::~AutomaticSaves() {
     if (saver_) loop_.unwatch_readable(saver_.get());
+    on_frozen();
 }
 
 std::string_view AutomaticSaves::why_over() const {
@@ -54,7 +56,10 @@ bool AutomaticSaves::is_from_outside(const siginfo_t& info) const {
 }
 
 bool AutomaticSaves::holds_back(const DeputyThread& t, const siginfo_t& info) {
-    if (setup_.saves.file.empty() || (info.si_signo != SIGTERM && info.si_signo != SIGHUP)) return false;
+    if (setup_.saves.file.empty()) return false;
+    // A guest has written to a reader that the shutdown has ended already.
+    if (info.si_signo == SIGPIPE && !held_.empty()) tell_leader(SaveNotice::command_ends);
+    if (info.si_signo != SIGTERM && info.si_signo != SIGHUP) return false;
     auto& p = *t.process;
     auto effect = disposition(p, info.si_signo);
     // A handler for SIGHUP may only read a configuration again.
@@ -64,9 +69,15 @@ bool AutomaticSaves::holds_back(const DeputyThread& t, const siginfo_t& info) {
         if (ends && p.pid == setup_.command && is_on()) tell_leader(SaveNotice::command_ends);
         return false;
     }
-    held_.emplace(p.pid, info.si_signo);
+    held_[{p.pid, info.si_signo}] = KnownProcess::of(p.pid).value_or(KnownProcess());
+    for (auto& [tid, each] : p.threads)
+        if (each->call.is_at_home() && !each->to_stop) each->asleep = asleep(tid), interrupt(*each);
     tell_leader(SaveNotice::save_now);
     return true;
+}
+
+bool AutomaticSaves::holds_signal_of(HomePid pid) const {
+    return pid.value ? held_.contains({pid, SIGTERM}) || held_.contains({pid, SIGHUP}) : !held_.empty();
 }
 
 bool AutomaticSaves::defers_end() {
@@ -90,8 +101,8 @@ void AutomaticSaves::on_notice(SaveNotice notice) {
 }
 
 void AutomaticSaves::on_frozen() {
-    for (auto [pid, signal] : std::exchange(held_, {}))
-        if (table_.process(pid) && kill(pid.value, signal) == 0) passing_.emplace(pid, signal);
+    for (const auto& [signal, process] : std::exchange(held_, {}))
+        if (process.is_alive() && kill(process.pid.value, signal.second) == 0) passing_.insert(signal);
 }
 
 void AutomaticSaves::on_thaw() {

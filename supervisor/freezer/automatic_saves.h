@@ -3,6 +3,7 @@
 // and the saver's pipe. It may call the services.
 #pragma once
 #include <csignal>
+#include <map>
 #include <set>
 
 #include "protocol/event/alarm.h"
@@ -25,7 +26,9 @@ public:
 
     // True if the signal must not be delivered now. It is sent again when the job has been saved.
     bool holds_back(const DeputyThread&, const siginfo_t&);
-    // The same for a signal that tells the supervisor to exit.
+    // With pid 0, of any process. Such a process stops at once, since its pipes and its terminal are about to fail.
+    [[nodiscard]] bool holds_signal_of(HomePid) const;
+    // True if a signal that tells the supervisor to exit has to wait for a save.
     bool defers_end();
     void on_notice(SaveNotice);
     // The saver finds the signals that were held back pending, and they are delivered after the save.
@@ -50,7 +53,8 @@ private:
     JobReport& report_;
     std::function<void()> end_supervisor_;
 
-    std::set<Signal> held_, passing_;
+    std::map<Signal, KnownProcess> held_;
+    std::set<Signal> passing_;
     bool is_end_deferred_ = false, is_command_ending_ = false;
     Alarm timer_;
     UniqueFd saver_;

@@ -21,8 +21,9 @@ constexpr std::string_view kSavedByAnother = "another command is saving it";
 struct FreezeReport {
     std::vector<HomePid> processes;
     SavedOptions options;
+    RawText own_file;                 // Of --save-to.
     std::vector<SavedProcess> dumps;  // Without memory and files. Each has a frame of its own.
-    OMX_FIELDS(processes, options, dumps)
+    OMX_FIELDS(processes, options, own_file, dumps)
 
     void encode(Writer& out) const { codec::put(out, *this); }
 };

@@ -74,7 +74,8 @@ bool JobFreezer::answers(uint64_t client, const AskFrame& ask) {
 
 // A new program or fork that waits for its place has stopped already.
 bool JobFreezer::waits_to_begin(const DeputyProcess& p) const {
-    bool is_held = p.state.is_held_for(Hold::hand_over) || (hooks_.is_queued(p.pid) && !p.state.is_held_at_exec());
+    bool is_queued = hooks_.queue_standing_of(p.pid) == QueueStanding::waiting;
+    bool is_held = p.state.is_held_for(Hold::hand_over) || (is_queued && !p.state.is_held_at_exec());
     return is_held && p.is_in_its_own_code();
 }
 
@@ -119,8 +120,8 @@ JobFreezer::Wait JobFreezer::freeze(DeputyProcess& p) {
 
 bool JobFreezer::on_event_stop(DeputyThread& t, int status) {
     const auto& p = *t.process;
-    if (!is_freezing_ || !p.is_in_its_own_code() || !t.call.is_at_home() || p.state.is_to_detach() || p.borrowed ||
-        p.fresh || is_vfork_child(p))
+    if (!(is_freezing_ || automatic_.holds_signal_of(p.pid)) || !p.is_in_its_own_code() || !t.call.is_at_home() ||
+        p.state.is_to_detach() || p.borrowed || p.fresh || is_vfork_child(p))
         return false;
     stops_[t.tid] = status;
     t.call.rest();
@@ -141,6 +142,7 @@ Status JobFreezer::dump(HomePid pid) {
     }
     auto saved = dump_process(*p, injector_, stops_, terms_);
     if (!saved) return std::unexpected(saved.error());
+    saved->queue_standing = std::to_underlying(hooks_.queue_standing_of(pid));
     saved->is_dumpable = !opened_.contains(pid);
     control_.send(client_, FrameType::library, FreezeReport{.dumps = {std::move(*saved)}});
     return {};
@@ -167,6 +169,8 @@ JobFreezer::Wait JobFreezer::advance() {
 
 bool JobFreezer::tend() {
     constexpr std::chrono::milliseconds kReportEvery{100};
+    if (report_.tally().is_killed() && !client_) return false;
+    if (!client_ && !stops_.empty() && !automatic_.holds_signal_of({})) return thaw_threads(), true;
     if (!client_) return send_back();
     if (!control_.has(client_)) return release(), true;
     if (step_ == JobRequest::none) return false;
@@ -179,10 +183,20 @@ bool JobFreezer::tend() {
     }
     step_ = JobRequest::none;
     if (!waits) return control_.refuse(client_, waits.error().what), false;
-    control_.send(client_, FrameType::library, FreezeReport{pids_in(table_), options_of(setup_)});
+    control_.send(client_, FrameType::library,
+                  FreezeReport{pids_in(table_), options_of(setup_), RawText(setup_.saves.file)});
     control_.send(client_, FrameType::moved,
                   MovedFrame{.step = MovedFrame::Step::done, .text = std::string(kFreezeStepDone)});
     return report_.tally().is_killed();
+}
+
+void JobFreezer::thaw_threads() {
+    for (auto [tid, status] : std::exchange(stops_, {})) {
+        auto* t = table_.thread(tid);
+        if (!t || t->call.state() != DeputyCall::State::resting) continue;
+        t->call.run_at_home();
+        t->process->state.ask(Next::replay_stop, tid, status);
+    }
 }
 
 void JobFreezer::release() {
@@ -192,12 +206,7 @@ void JobFreezer::release() {
     table_.keep_all_at_home(false);
     for (auto pid : std::exchange(opened_, {}))
         if (auto* p = table_.process(pid)) inject_prctl(*p, injector_, stops_, PR_SET_DUMPABLE, 0);
-    for (auto [tid, status] : std::exchange(stops_, {})) {
-        auto* t = table_.thread(tid);
-        if (!t || t->call.state() != DeputyCall::State::resting) continue;
-        t->call.run_at_home();
-        t->process->state.ask(Next::replay_stop, tid, status);
-    }
+    thaw_threads();
     for (const auto& [pid, p] : table_.processes())
         if (p->state.is_held_for(Hold::hand_over)) p->state.ask(Next::place_program);
     for (auto pid : std::exchange(pinned_, {})) recalled_.erase(pid);

@@ -5,6 +5,7 @@
 #include <set>
 
 #include "protocol/event/alarm.h"
+#include "supervisor/base/job_setup.h"
 #include "supervisor/control/job_status.h"
 #include "supervisor/freezer/process_dump.h"
 
@@ -13,7 +14,7 @@ namespace omx {
 class AutomaticSaves;
 class Control;
 class JobReport;
-struct JobSetup;
+
 class OutgoingMigration;
 class ProcessTable;
 class SupervisorGroup;
@@ -21,7 +22,7 @@ class SupervisorGroup;
 class JobFreezer {
 public:
     struct Hooks {
-        std::function<bool(HomePid)> is_queued;
+        std::function<QueueStanding(HomePid)> queue_standing_of;
         std::function<void()> end_supervisor;
     };
 
@@ -55,6 +56,7 @@ private:
     bool waits_to_begin(const DeputyProcess&) const;
     Status dump(HomePid);
     void release();
+    void thaw_threads();
     bool send_back();
 
     const JobSetup& setup_;

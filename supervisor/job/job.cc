@@ -87,6 +87,7 @@ Status Job::run() {
     for (auto& [pid, p] : table_.processes())
         if (MountView(HomeTid(pid.value)).may_reach_servers() && descriptors_by_name(HomeTid(pid.value)).contains("/dev/fuse"))
             note_file_server_in_job();
+    dispatcher_.resume_queue();
     driver_.on_children();  // stops from before SIGCHLD was blocked
     Spinner::Clock::time_point burst_at{};
     for (bool in_burst = false; role_.goes_on() || late_writes_.output().held_bytes();) {

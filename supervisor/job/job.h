@@ -220,7 +220,7 @@ private:
     DeputyStops stops_{link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
         signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, termination_,
         {.on_thread_ending = std::bind_front(&Job::on_thread_ending, this),
-         .freezes = std::bind_front(&JobFreezer::on_event_stop, &freezer_),
+         .freezes = [this](DeputyThread& t, int status) { return dispatcher_.holds_again(*t.process) || freezer_.on_event_stop(t, status); },
          .holds_back = std::bind_front(&AutomaticSaves::holds_back, &saves_)}};
     Detacher detacher_{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
         procfs_, termination_, outgoing_,
@@ -285,7 +285,7 @@ private:
         evictions_, role_, orders_, dispatcher_, exposures_};
     AutomaticSaves saves_{setup_, loop_, group_, table_, report_, std::bind_front(&Job::end_supervisors, this)};
     JobFreezer freezer_{setup_, loop_, control_, group_, table_, injector_, report_, outgoing_, saves_,
-        {.is_queued = std::bind_front(&Dispatcher::holds, &dispatcher_),
+        {.queue_standing_of = std::bind_front(&Dispatcher::standing_of, &dispatcher_),
          .end_supervisor = std::bind_front(&Job::end_supervisors, this)}};
 };
 

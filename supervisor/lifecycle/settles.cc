@@ -6,6 +6,7 @@
 #include "loader/tracing/tracee.h"
 #include "supervisor/control/migration_requests.h"
 #include "supervisor/lifecycle/detacher.h"
+#include "supervisor/base/home_clocks.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/fs/home_procfs.h"
 #include "supervisor/lifecycle/residents.h"
@@ -18,6 +19,7 @@ namespace omx {
 
 // Not if it couldn't be had back; and --stats and --trace have to see all, to the end.
 void Detacher::settle_when_home(const Process& p) {
+    if (job_clocks().time_namespace) return;                       // It would lose its CPU time from before the save.
     if (confines_programs(setup_.rules.policy)) return;            // What it executes may have to be confined.
     if (!setup_.stats_file && !setup_.trace_file && (privileged_ || ptrace_scope() == 0)) to_settle_.insert(p.pid);
 }

@@ -6,6 +6,7 @@
 #include <filesystem>
 #include <set>
 
+#include "loader/os/access_time.h"
 #include "protocol/base/stderr.h"
 #include "supervisor/savefile/file_digests.h"
 
@@ -16,6 +17,7 @@ namespace {
 Result<uint64_t> growth_of(const SavedDataFile& data, TransferMeter& meter) {
     UniqueFd file(open(data.path.text().c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY));
     if (!file) return std::unexpected(Error{errno == ENOENT ? "it is missing" : std::strerror(errno), errno});
+    keep_access_time(file.get());
     auto now = change_stamp_of(file.get());
     if (!now) return std::unexpected(now.error());
     if (data.stamp.proves_unchanged(*now)) return 0;

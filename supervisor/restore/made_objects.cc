@@ -34,7 +34,7 @@ Result<UniqueFd> remake(const SavedPipe& saved) {
         UniqueFd reader(ends[0]), writer(ends[1]);
         both = reopen_descriptor(reader.get(), O_RDWR | O_NONBLOCK);
     } else if (mkfifo(path.c_str(), S_IRUSR | S_IWUSR) == 0 || errno == EEXIST) {
-        both.reset(open(path.c_str(), O_RDWR | O_NONBLOCK | O_CLOEXEC | O_NOCTTY));
+        both.reset(open(path.c_str(), (saved.awaits_writer ? O_RDONLY : O_RDWR) | O_NONBLOCK | O_CLOEXEC | O_NOCTTY));
     }
     auto name = path.empty() ? "a pipe" : printable(path);
     struct stat facts{};
@@ -44,7 +44,7 @@ Result<UniqueFd> remake(const SavedPipe& saved) {
         return fail(name + " is no longer an unused FIFO of yours");
     fcntl(both.get(), F_SETPIPE_SZ, saved.capacity);
     const auto& content = saved.content.bytes;
-    if (write(both.get(), content.data(), content.size()) != std::ssize(content))
+    if (!content.empty() && write(both.get(), content.data(), content.size()) != std::ssize(content))
         return fail(fmt::format("{} does not take the {} bytes that it held; raise fs.pipe-user-pages-soft", name,
                                 content.size()));
     return both;

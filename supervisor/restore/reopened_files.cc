@@ -9,6 +9,7 @@
 #include <filesystem>
 
 #include "loader/image/image_check.h"
+#include "loader/os/access_time.h"
 #include "loader/os/local_files.h"
 #include "supervisor/host/unnamed_file.h"
 #include "supervisor/restore/made_objects.h"
@@ -69,6 +70,7 @@ Result<UniqueFd> ReopenedFiles::make_unnamed(const SavedUnnamedFile& saved) {
 // The file itself is better than a copy, because other processes and the nodes' caches have it.
 Result<UniqueFd> ReopenedFiles::make_library(const SavedLibrary& saved) {
     auto file = open_by_name(saved.path, O_RDONLY | O_NONBLOCK);
+    if (file) keep_access_time(file->get());
     if (file && has_saved_content(file->get(), saved, reader_.job().digests)) return file;
     constexpr size_t kLongestName = 200;
     auto name = std::filesystem::path(saved.path.text()).filename().string().substr(0, kLongestName);
@@ -105,7 +107,8 @@ Result<UniqueFd> ReopenedFiles::open_object(const SavedOpenFile& file) {
     auto open_one = [&]<class Object>(const Object& object) -> Result<UniqueFd> {
         if constexpr (std::is_same_v<Object, SavedDataFile> || std::is_same_v<Object, SavedPath>) {
             // O_TMPFILE has the bit of O_DIRECTORY, and such a file may have got a name.
-            return open_by_name(object.path, file.flags & kKeptFlags & ~O_DIRECTORY);
+            return open_by_name(object.path,
+                                file.flags & kKeptFlags & ~(std::is_same_v<Object, SavedPath> ? 0 : O_DIRECTORY));
         } else if constexpr (std::is_same_v<Object, SavedStream>) {
             return stream_of_restore(object, file.flags);
         } else if constexpr (std::is_same_v<Object, SavedSocketPair>) {
@@ -121,7 +124,7 @@ Result<UniqueFd> ReopenedFiles::open_object(const SavedOpenFile& file) {
         } else {
             auto inode = shared_inode(file.object);
             if (!inode) return std::unexpected(inode.error());
-            return reopen_descriptor(*inode, file.flags & (O_ACCMODE | O_SYNC | O_DSYNC));
+            return reopen_descriptor(*inode, O_NONBLOCK | (file.flags & (O_ACCMODE | O_SYNC | O_DSYNC)));
         }
     };
     return std::visit(open_one, reader_.job().objects[file.object]);

@@ -100,8 +100,13 @@ Result<std::vector<HeldProcess>> take_parked(const SavedJob& job, const JobInit&
     for (const auto& process : job.processes) {
         if (process.is_zombie) continue;
         auto image = Image::decode(process.image).value_or(Image());
-        auto& held = all.emplace_back(HeldProcess{
-            .pid = HomePid(init.outer_id(process.pid).value), .runs = true, .steering = steering, .was_in_job = true});
+        auto& held =
+            all.emplace_back(HeldProcess{.pid = HomePid(init.outer_id(process.pid).value),
+                                         .runs = true,
+                                         .steering = steering,
+                                         .was_in_job = true,
+                                         .in_queue = static_cast<QueueStanding>(std::min(
+                                             process.queue_standing, std::to_underlying(QueueStanding::waiting)))});
         for (size_t i = 0; i < image.threads.size(); i++) {
             auto tid = held.threads.emplace_back(init.outer_id(image.threads[i].tid.value));
             held.remote_cpu.report(held.pid, tid, process.threads[i].cpu);
@@ -172,8 +177,10 @@ Result<int> restore_job(std::optional<SaveReader>& reader, const RestoreOptions&
 
 int restore_main(const RestoreOptions& options) {
     auto refuse = [&](const Error& error) {
-        return exit_status_after({fmt::format("cannot {} {}: {}", options.is_info ? "read" : "restore",
-                                              printable(options.file), error.what)});
+        // The list of changed files has several lines, and every name in it is printable.
+        print_to_stderr("omxsup: cannot {} {}: {}\n", options.is_info ? "read" : "restore", printable(options.file),
+                        error.what);
+        return kExitOurFailure;
     };
     // A closed standard stream must not make the job's stream one of this command's own files.
     for (int fd = 0; fd <= STDERR_FILENO; fd++)

@@ -5,6 +5,7 @@
 #include <poll.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
@@ -57,6 +58,7 @@ public:
     Status run() {
         for (auto& process : job_.processes)
             if (!process.is_zombie) OMX_TRY(collect(process));
+        note_standard_streams();
         for (auto& file : held_) {
             auto object = object_of(file);
             if (!object) return refuse(file.home_pid, file.number, object.error().what);
@@ -146,6 +148,10 @@ private:
     }
 
     Result<uint32_t> regular_file(HeldFile& file) {
+        constexpr long kQueueMagic = 0x19800202, kSecretMagic = 0x5345434d;
+        if (struct statfs system{};
+            fstatfs(file.copy.get(), &system) == 0 && (system.f_type == kQueueMagic || system.f_type == kSecretMagic))
+            return fail(system.f_type == kQueueMagic ? "a POSIX message queue" : "secret memory");
         // NFS renames an open file instead of deleting it.
         bool is_unnamed = file.facts.st_nlink == 0 || file.link.contains("/.nfs");
         auto other = is_unnamed && file.writes() ? outside_.holder_of(file.link, file.facts.st_ino) : std::nullopt;
@@ -160,6 +166,12 @@ private:
         return object ? object : fail(fmt::format("{}, {}", printable(file.link), object.error().what));
     }
 
+    // Its reader may have ended just now, as `tee` does at a shutdown.
+    [[nodiscard]] bool is_output_of_root(const HeldFile& file) const {
+        const auto& standard = standard_streams_.front();
+        return standard[STDOUT_FILENO] == file.id() || standard[STDERR_FILENO] == file.id();
+    }
+
     Result<uint32_t> pipe(HeldFile& file) {
         int reader = -1, writer = -1;
         for (auto index : by_inode_[file.id()]) {
@@ -167,13 +179,16 @@ private:
             if (held_[index].writes()) writer = held_[index].copy.get();
         }
         pollfd other_end{file.copy.get(), 0, 0};
+        bool awaits_writer = writer < 0 && poll(&other_end, 1, 0) == 0 && is_at_its_end(reader);
         bool leads_out = reader >= 0 && writer >= 0 ? outside_.holder_of(file.link, file.facts.st_ino).has_value()
-                                                    : poll(&other_end, 1, 0) == 0;
-        if (leads_out || (file.has_its_name() && file.facts.st_uid != geteuid()))
+                                                    : !awaits_writer && poll(&other_end, 1, 0) == 0;
+        if (leads_out || (reader < 0 && is_output_of_root(file)) ||
+            (file.has_its_name() && file.facts.st_uid != geteuid()))
             return file.leads_out = "a pipe to a process outside the job", 0;
         if (auto known = objects_.find(file.id()); known != objects_.end()) return known->second;
         auto saved = read_pipe(file.copy.get(), reader);
         if (!saved) return std::unexpected(saved.error());
+        saved->awaits_writer = awaits_writer;
         if (file.has_its_name()) saved->path = RawText(file.link);
         return objects_[file.id()] = add(std::move(*saved));
     }
@@ -187,7 +202,8 @@ private:
         }
         if (!facts->is_connected) return fail("a socket that is not connected");
         FileId peer{file.facts.st_dev, facts->peer};
-        if (facts->peer ? !by_inode_.contains(peer) : !facts->shutdown && facts->type != SOCK_DGRAM)
+        if (facts->peer ? !by_inode_.contains(peer)
+                        : (!facts->shutdown && facts->type != SOCK_DGRAM) || is_output_of_root(file))
             return file.leads_out = "a connection to a process outside the job", 0;
         auto end = read_socket_end(file.copy.get(), *facts);
         if (!end) return std::unexpected(end.error());
@@ -233,7 +249,6 @@ private:
     }
 
     Status assign(const SavedProcess& process, SavedDescriptor& descriptor) {
-        if (standard_streams_.empty()) note_standard_streams();
         auto& file = held_[descriptor.file];
         if (!file.leads_out.empty()) return assign_stream(process, descriptor, file);
         if (!file.index) file.index = job_.files.size(), job_.files.push_back(file.saved);

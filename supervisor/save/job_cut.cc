@@ -1,6 +1,6 @@
 #include "supervisor/save/job_cut.h"
 
-#include <poll.h>
+#include <fcntl.h>
 
 #include <algorithm>
 
@@ -69,7 +69,7 @@ Status JobCut::await_answer(pid_t supervisor, Link& link) {
             if (report->dumps.empty() &&
                 (report->options.task_memory_bytes ||
                  (!options_.task_memory_bytes && std::ranges::count(report->processes, tree_.front().pid))))
-                options_ = report->options;
+                options_ = report->options, own_file_ = report->own_file.text();
             deadline = monotonic_seconds() + kFreezePatienceS;
         }
         auto said = frame->type == FrameType::moved ? MovedFrame::decode(frame->body) : fail("");
@@ -124,8 +124,9 @@ Status JobCut::supervise_untraced(const std::vector<TreeMember>& tree) {
         if (!member.tracer.value && !member.is_zombie) untraced.push_back(member.pid);
     if (untraced.empty()) return {};
     RunOptions options{.is_trial = true, .is_only_for_save = true, .command = {"save"}};
-    auto supervisor =
-        start_supervisor(options, [&](Features) { return seize_untraced(untraced); }, SupervisorMemory::copy);
+    auto supervisor = start_supervisor(
+        options, [&](Features) { return seize_untraced(untraced); }, SupervisorMemory::copy,
+        UniqueFd(open("/dev/null", O_WRONLY | O_CLOEXEC)));
     if (!supervisor)
         return supervisor.error().what == kChangesSupervisor ? Status() : std::unexpected(supervisor.error());
     if (auto known = KnownProcess::of(*supervisor)) own_supervisors_.push_back(*known);

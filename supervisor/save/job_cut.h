@@ -25,6 +25,8 @@ public:
     Status dump(SavedJob&);
     // Fails unless all processes have stood still since `freeze`.
     Status check_frozen();
+    // That of --save-to, if the job has one.
+    [[nodiscard]] const std::string& own_file() const { return own_file_; }
     // Kills the processes.
     Status end();
     void thaw();
@@ -48,6 +50,7 @@ private:
     std::set<HomePid> held_;
     std::map<pid_t, SavedProcess> dumps_;
     SavedOptions options_;
+    std::string own_file_;
 };
 
 }  // namespace omx

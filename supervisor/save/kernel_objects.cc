@@ -82,6 +82,13 @@ Result<SavedPipe> read_pipe(int any_end, int reader) {
     return pipe;
 }
 
+bool is_at_its_end(int reader) {
+    std::array<int, 2> ends{-1, -1};
+    std::ignore = pipe2(ends.data(), O_CLOEXEC);
+    UniqueFd from(ends[0]), to(ends[1]);
+    return tee(reader, to.get(), 1, SPLICE_F_NONBLOCK) == 0;
+}
+
 Result<UnixSocket> inspect_socket(int fd, uint64_t inode) {
     if (socket_option<int>(fd, SO_DOMAIN) != AF_UNIX) return fail("a network socket");
     struct {

@@ -8,6 +8,9 @@ namespace omx {
 // `reader` is a descriptor of its reading end, or -1.
 Result<SavedPipe> read_pipe(int any_end, int reader);
 
+// It is empty, and has no writer.
+bool is_at_its_end(int reader);
+
 struct UnixSocket {
     int type = 0, backlog = 0;
     bool is_listening = false, is_connected = false;

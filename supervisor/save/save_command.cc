@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <filesystem>
 #include <thread>
 
 #include "loader/os/cpu_usage.h"
@@ -23,9 +24,19 @@
 namespace omx {
 namespace {
 
+// A command that is seized before its own supervisor has done so would lose that one.
+std::vector<RunningJob> jobs_once_started(Loop& loop, const std::string& word) {
+    for (;; std::this_thread::sleep_for(std::chrono::milliseconds(10))) {
+        auto running = running_jobs(loop, JobRequest::identify);
+        auto named = jobs_named(running, word);
+        auto has_no_supervisor = [](const RunningJob* job) { return job->supervisors.front().supervisor == 0; };
+        if (named.empty() ? !is_new_process(word) : std::ranges::none_of(named, has_no_supervisor)) return running;
+    }
+}
+
 // A pid that is in no job stands for that process and its descendants.
 Result<JobIdentity> job_to_save(Loop& loop, const std::string& word) {
-    auto running = running_jobs(loop, JobRequest::identify);
+    auto running = jobs_once_started(loop, word);
     auto named = jobs_named(running, word);
     std::vector<std::string> ids;
     ids.reserve(named.size());
@@ -64,19 +75,25 @@ void note_terminal(SavedJob& job) {
 }
 
 // Such a signal counts as sent after the cut, or a job that is saved at a shutdown would end when it is restored.
-void drop_ending_signals(SavedProcess& process) {
-    auto image = Image::decode(process.image);
-    if (!image) return;
-    std::erase_if(image->pending, [](const PendingSignal& each) {
-        return each.tid == HomeTid() && (each.info.si_signo == SIGTERM || each.info.si_signo == SIGHUP) &&
-               (each.info.si_code == SI_KERNEL || each.info.si_code == SI_USER);
-    });
-    process.image = encode_frame(*image);
+void drop_ending_signals(SavedJob& job) {
+    auto is_from_outside = [&](const PendingSignal& each) {
+        const auto& info = each.info;
+        if (each.tid != HomeTid() || (info.si_signo != SIGTERM && info.si_signo != SIGHUP)) return false;
+        return info.si_code == SI_KERNEL ||
+               (info.si_code == SI_USER && !std::ranges::count(job.processes, info.si_pid, &SavedProcess::pid));
+    };
+    for (auto& process : job.processes)
+        if (auto image = Image::decode(process.image); image && std::erase_if(image->pending, is_from_outside))
+            process.image = encode_frame(*image);
 }
 
+// By a signal that the save does not have.
 bool is_told_to_end(const SavedJob& job) {
-    TaskStatus root(HomePid(job.processes.front().home_pid));
+    const auto& first = job.processes.front();
+    TaskStatus root(HomePid(first.home_pid));
     auto ending = (bit(SIGTERM) | (bit(SIGHUP) & ~root.mask("SigCgt"))) & ~root.mask("SigIgn");
+    auto image = Image::decode(first.image).value_or(Image());
+    for (const auto& pending : image.pending) ending &= ~bit(pending.info.si_signo);
     return job.root && (root.pending() & ending);
 }
 
@@ -95,7 +112,7 @@ Status write_frozen(SavedJob& job, FileContents& files, const FreezeTerms& terms
     uint64_t expected_bytes = 0;
     for (auto& process : job.processes) {
         if (process.is_zombie) continue;
-        if (terms.is_automatic) drop_ending_signals(process);
+
         auto memory = MemoryDump::plan(process, files, outside, terms.includes_secrets);
         if (!memory) return refusal_about(process.home_pid, memory.error().what);
         memories.emplace_back(&process, std::move(*memory));
@@ -119,7 +136,11 @@ Result<SaveOutcome> save_once(Loop& loop, const JobIdentity& identity, const Sav
     OMX_TRY(cut.freeze());
     OMX_TRY(cut.dump(job));
     job.machine = machine_as_seen_by(job.processes.front().home_pid);
-    job.options.saves_itself &= is_automatic;
+    std::error_code error;
+    job.options.saves_itself &=
+        std::filesystem::weakly_canonical(std::filesystem::absolute(options.file, error), error) ==
+        std::filesystem::weakly_canonical(cut.own_file(), error);
+    if (is_automatic) drop_ending_signals(job);
     OMX_TRY(write_frozen(job, files, terms, **writer, meter));
     OMX_TRY(cut.check_frozen());
     // Its handlers might remove files that the save needs.

@@ -79,7 +79,8 @@ struct SavedPipe {
     RawText path;  // Of a FIFO.
     uint32_t capacity = 0;
     RawText content;
-    OMX_FIELDS(path, capacity, content)
+    bool awaits_writer = false;  // It has never had one, so poll reports no hang-up.
+    OMX_FIELDS(path, capacity, content, awaits_writer)
 };
 
 struct SavedSocketEnd {

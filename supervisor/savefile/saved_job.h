@@ -48,13 +48,14 @@ struct SavedProcess {
     RawText directory, program;
     uint32_t umask = 0, huge_page_flags = 0;
     uint64_t permitted_registers = 0;
+    uint8_t queue_standing = 0;
     bool is_stopped = false, is_subreaper = false, is_dumpable = true;
     CpuTimeUsed cpu;
     std::vector<SavedDescriptor> descriptors;
     PageRuns pages;
     OMX_FIELDS(pid, parent, group, session, home_pid, started, exit_signal, is_zombie, wait_status, image, threads,
                timers, interval_timers, limits, directory, program, umask, huge_page_flags, permitted_registers,
-               is_stopped, is_subreaper, is_dumpable, cpu, descriptors, pages)
+               queue_standing, is_stopped, is_subreaper, is_dumpable, cpu, descriptors, pages)
 };
 
 // What `omxsup run` was told about the job.

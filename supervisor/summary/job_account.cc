@@ -9,6 +9,7 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
+#include "supervisor/base/home_clocks.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/control/control.h"
 #include "supervisor/history/job_history.h"
@@ -108,7 +109,8 @@ void JobAccount::record() {
     add_summary(job, summary);
     // Nothing has come of an attach whose process could not leave.
     bool has_left = std::ranges::any_of(summary.cpu_s_by_node(), [](auto& each) { return !each.first.empty(); });
-    if (job.state == JobRecord::kDetached && setup_.held.front().runs && !has_left) return;
+    if (job.state == JobRecord::kDetached && setup_.held.front().runs && !has_left && !job_clocks().time_namespace)
+        return;
     history->add_without_waiting(job);
 }
 

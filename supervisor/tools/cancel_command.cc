@@ -1,7 +1,6 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
-#include <charconv>
 #include <csignal>
 #include <thread>
 
@@ -116,15 +115,6 @@ std::string why_not_running(const std::vector<RunningJob>& running, const std::s
         return fmt::format("job {} has no supervisor any more; if process {} on {} still runs, end it with `kill`",
                            printable(word), job->identity.pid.value, job->home);
     return fmt::format("job {} has ended already; `omxsup jobs {}` tells how", printable(word), job->identity.id);
-}
-
-// After `omxsup run ... &`, the shell's child may not have executed omxsup yet.
-bool is_new_process(const std::string& word) {
-    constexpr uint64_t kNewMs = 1000;
-    HomePid pid;
-    std::from_chars(word.data(), word.data() + word.size(), pid.value);
-    auto process = pid.value > 0 ? KnownProcess::of(pid) : std::nullopt;
-    return process && process->age_ms() < kNewMs;
 }
 
 // A slip in one word cancels nothing.

@@ -1,6 +1,7 @@
 #include "supervisor/tools/running_jobs.h"
 
 #include <algorithm>
+#include <charconv>
 
 #include "loader/os/cpu_usage.h"
 #include "protocol/base/descriptor_limit.h"
@@ -66,6 +67,14 @@ std::vector<const RunningJob*> jobs_named(const std::vector<RunningJob>& jobs, c
     find([&](auto& job) { return std::to_string(job.identity.pid.value) == word; });
     find([&](auto& job) { return !word.empty() && job.uid == geteuid() && job.identity.name == word; });
     return found;
+}
+
+bool is_new_process(const std::string& word) {
+    constexpr uint64_t kNewMs = 1000;
+    HomePid pid;
+    std::from_chars(word.data(), word.data() + word.size(), pid.value);
+    auto process = pid.value > 0 ? KnownProcess::of(pid) : std::nullopt;
+    return process && process->age_ms() < kNewMs;
 }
 
 std::string no_such_job(const std::vector<RunningJob>& jobs, const std::string& word) {
