@@ -37,23 +37,42 @@ def build_tools(directory):
         path.chmod(0o755)
 
 
+def monotonic_offset_of(pid):
+    seconds, nanoseconds = pathlib.Path(f"/proc/{pid}/timens_offsets").read_text().split()[1:3]
+    return int(seconds) + int(nanoseconds) / 1e9
+
+
 class Actor:
     """It is made before its process, which then opens the channels and reports its pid."""
 
     def __init__(self, control, name):
         self.name, self.pid, self.pidfd, self.channels = name, None, None, {}
-        for channel in "commands", "replies", *GATES:
-            path = control / f"{name}.{channel}"
+        self.paths = {channel: control / f"{name}.{channel}" for channel in ("commands", "replies", *GATES)}
+        self.last_begun = self.clock_lead_s = 0
+        for path in self.paths.values():
             path.unlink(missing_ok=True)
             os.mkfifo(path)
             path.chmod(0o666)
-            self.channels[channel] = os.open(path, os.O_RDWR)
+            os.chown(path, control.stat().st_uid, -1)  # A save takes another user's FIFO to lead out of the job.
+        self.connect()
+
+    def connect(self):
+        self.channels = {channel: os.open(path, os.O_RDWR) for channel, path in self.paths.items()}
+
+    def disconnect(self):
+        while self.channels:
+            os.close(self.channels.popitem()[1])
 
     def greet(self, has_own_pids=False):
-        self.pid = self.own_pid = int(self._read_line())
-        if has_own_pids:
-            self.pid = outer_pid(self.own_pid, "actor")
-        self.pidfd = os.pidfd_open(self.pid)
+        self.own_pid = int(self._read_line())
+        self.follow(outer_pid(self.own_pid, "actor") if has_own_pids else self.own_pid)
+
+    def follow(self, pid):
+        """A restore gives it another pid outside its namespace, and another monotonic clock."""
+        if self.pidfd:
+            os.close(self.pidfd)
+        self.pid, self.pidfd = pid, os.pidfd_open(pid)
+        self.clock_lead_s = monotonic_offset_of(pid) - monotonic_offset_of("self")
 
     def _read_line(self):
         line, replies = b"", self.channels["replies"]
@@ -71,7 +90,10 @@ class Actor:
     def receive(self):
         """Returns the time at which the operations began, and a list of results for each thread."""
         begun, *parts = self._read_line().split("|")
-        return float(begun), [part.split(";")[:-1] for part in parts]
+        if float(begun) < self.last_begun:
+            raise Fault("clock", f"the clock of {self.name} has gone back from {self.last_begun} to {begun}")
+        self.last_begun = float(begun)
+        return self.last_begun - self.clock_lead_s, [part.split(";")[:-1] for part in parts]
 
     def is_at_gate(self, gate):
         """A guest's deputy makes its poll call, so this works wherever the process is."""
@@ -103,5 +125,4 @@ class Actor:
             with contextlib.suppress(ProcessLookupError):
                 signal.pidfd_send_signal(self.pidfd, signal.SIGKILL)
             os.close(self.pidfd)
-        for fd in self.channels.values():
-            os.close(fd)
+        self.disconnect()

@@ -11,6 +11,7 @@ from .operations import Operations
 from .phases import Phase
 from .places import DIRECTORIES, PLACES, PROGRAMS, SIZES
 from .rollbacks import rollback_steps
+from .saved_jobs import with_saves
 from .snapshots import checkpoint_steps
 from .transfers import slow_transfers
 
@@ -49,9 +50,10 @@ class Generator:
         # The guest signals the outsider, which has no pid in a container with its own pids.
         if seed % 6 == 1 and self.container in (None, "mounts"):
             self.prelude += busy_polls(random.Random(f"polls {seed}"))
+        self.saving = random.Random(f"saves {seed}")
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
-        self.processes, self.steps = [FIRST], []
+        self.processes, self.steps, self.first_steps_of_scenes = [FIRST], [], []
 
     def job(self):
         """A job uses only some of the scenes, so that a frequent fault does not hide the others."""
@@ -68,7 +70,7 @@ class Generator:
         self.steps += self.beginning()
         for _ in range(ROUNDS):
             for scene in self.chance.sample(scenes, len(scenes)):
-                self.steps.extend(scene())
+                self.add_scene(scene())
         if self.freezing:
             self.add_freeze(self.freezing)
         if self.reading:
@@ -87,8 +89,12 @@ class Generator:
             self.steps += [step(f"exit {name}") for name in CHILDREN if name not in self.processes]
         # These come last, because an exposed process that is lost ends the comparison.
         for _ in range(self.chance.randint(4, 8) if self.recover == "auto" else 3):
-            self.steps += Phase(self).steps() + self.scene_lines()
-        return Job(settings, tuple(self.prelude + self.steps))
+            self.add_scene(Phase(self).steps() + self.scene_lines())
+        return Job(settings, with_saves(self.saving, self.prelude + self.steps, self.first_steps_of_scenes))
+
+    def add_scene(self, steps):
+        self.first_steps_of_scenes.append(steps[0])
+        self.steps += steps
 
     def add_freeze(self, chance):
         """A file server in the job is frozen during half of the steps so far. It has random numbers of its own."""
@@ -322,5 +328,5 @@ def generate(seed):
         generator = Generator(seed)
         settings = {**generator.job().settings, "recover": "repeat"}
         steps = checkpoint_steps(generator.chance, "repeat") + rollback_steps(generator.chance, generator.file_system)
-        return Job(settings, tuple(steps))
+        return Job(settings, with_saves(generator.saving, steps))
     return Generator(seed).job()

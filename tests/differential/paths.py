@@ -34,8 +34,13 @@ FROZEN_SERVER = "event: frozen file server"
 ONWARD_RECOVERY, NO_CGROUP = "event: recovery on another node", "skipped for lack of a cgroup: a home without room"
 REPEATED_PROGRESS = "undo: progress shown again"
 IN_CONTAINERS = ("container: pids", "container: image", "container: opens of pinned files")
+SAVE, RESTORE, REBOOT = "save: the job runs on", "save: restored", "save: restored with new daemons"
+SAVE_OF_RESTORED, REFUSAL = "save: of a restored job", "save: refused for"
+SAVES = (SAVE, RESTORE, REBOOT, SAVE_OF_RESTORED, f"{REFUSAL} a container", f"{REFUSAL} a pipe to the outside")
 REQUIRED = (*SERVED, *UNDONE.values(), "undo: truncation", *EVENTS, *TRANSFERS, *CHECKPOINTS, REPEATED_PROGRESS,
-            *IN_CONTAINERS)
+            *IN_CONTAINERS, *SAVES)
+# Fewer jobs than these may all be in containers, or end early by a loss.
+FEW_JOBS = 12
 
 
 def count_served_calls(path, reached):
@@ -53,6 +58,12 @@ def count_served_calls(path, reached):
 def count_undone(operations, reached):
     """For a turn that had ended before its node was killed, and that began again afterwards."""
     reached.update(UNDONE[name] for name in map(name_of, operations) if name in UNDONE)
+
+
+def too_rare(counts_of_jobs):
+    """A job that is refused compares well too, so most jobs must really be saved and restored."""
+    return [name for name in (SAVE, RESTORE)
+            if 2 * sum(bool(counts[name]) for counts in counts_of_jobs) <= len(counts_of_jobs) >= FEW_JOBS]
 
 
 def report(counts_of_jobs, skipped_places, places):

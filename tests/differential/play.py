@@ -17,6 +17,8 @@ from .paths import count_served_calls, count_undone
 from .waiting import PATIENCE_S, Fault
 
 EXIT_STATUS = 7
+# An exposed guest of a killed node may be reported lost only when that period ends.
+GRACE = "--grace=20"
 SEMAPHORE = f"differential-{os.getpid()}"
 # No two lines of progress are alike. Those just before the line that says so may follow it again, whole and in order.
 REPEATED_OUTPUT = re.compile(r"^((?:progress .*\n)+)(?=omxsup: .* its output since the checkpoint appears again.*\n\1)",
@@ -33,12 +35,16 @@ class Play:
         self.control.mkdir()
         self.futexes, self.errors, self.stats = (self.control / name for name in ("futexes", "errors", "stats"))
         self.futexes.write_bytes(bytes(4096))
-        for path in self.control, self.futexes:
+        self.errors.touch()
+        for path in self.control, self.futexes, self.errors:
             testbed.stage.user.give(path)
         self.actors, self.processes = {}, {}
         self.reached = collections.Counter()
         self.last_kill, self.frozen_mount = None, None
         self.stalled = []
+        self.gated_outsider = self.relays_by_futex = False
+        # Each restore of the present job adds the job's id, and the pid of the command that the save has ended.
+        self.save_file, self.restores = self.control / "save", []
         self.recovery_places = {"at home"}
 
     def results(self, steps):
@@ -86,8 +92,7 @@ class Play:
             options += [f"--stats={self.stats}"] * (self.settings["stats"] == "yes")
             # With these, new programs and forks are held until the queue has answered.
             options += ["--wide", "--memory=8M"] * (self.settings["queue"] == "yes")
-            # An exposed guest of a killed node may be reported lost only when that period ends.
-            words = [self.testbed.stage.omxsup, "run", "--grace=20", *options, "--", *words]
+            words = [self.testbed.stage.omxsup, "run", GRACE, *options, "--", *words]
         with open(self.errors, "ab") as errors:
             self.processes[name] = self.testbed.start(words, self.place.work, errors)
         self._greet(name)
@@ -98,7 +103,7 @@ class Play:
         return with_image(self.place.work / "image") if has_image else CONTAINERS.get(kind, [])
 
     def _greet(self, name):
-        self.actors[name].greet(name != OUTSIDER and "--unshare-pid" in self._container())
+        self.actors[name].greet(name != OUTSIDER and bool(self.restores or "--unshare-pid" in self._container()))
 
     def _end(self, name):
         self.actors[name].send({0: [f"exit {EXIT_STATUS}"]})
@@ -119,8 +124,18 @@ class Play:
         results = [result for actor in reversed(self.members()) for result in self._end(actor.name)]
         complaints = self.testbed.await_supervisors([*self.place.helpers, self.actors[OUTSIDER].pid])
         count_served_calls(self.stats, self.reached)
+        self._check_records_of_restores(pid)
         return results + [("supervisors", complaints), ("stderr", self._stderr_without_recoveries()),
                           ("recorded status and losses", (EXIT_STATUS, 0) if self.is_native else self._record_of(pid))]
+
+    def _check_records_of_restores(self, last_pid):
+        """Each save ends one record, and its restore begins another with the same id."""
+        restores, self.restores = self.restores, []
+        records = self.testbed.cluster.json("jobs", "--all") if restores else []
+        for (job, before), after in zip(restores, [pid for _, pid in restores[1:]] + [last_pid]):
+            states = {record["pid"]: record["state"] for record in records if record["id"] == job}
+            if states.get(before) != "saved" or after not in states:
+                raise Fault("history", f"job {job} was saved as {before} and restored as {after}, but has {states}")
 
     def _record_of(self, pid):
         """Only a command that has ended untraced may lack its status."""
@@ -190,15 +205,24 @@ class Play:
         self._start(FIRST)
         return results
 
-    def step_relay(self, means, rounds, turns):
-        """The actors pass the turn on among themselves, by a pipe, pipev (with vectors), signal or futex."""
+    def step_relay(self, means, rounds, *event_and_turns):
+        """The actors pass the turn on among themselves, by a pipe, pipev (with vectors), signal or futex.
+
+        An event may happen meanwhile.
+        """
+        *event, turns = event_and_turns
         lines = {}
         for position, turn in enumerate(turns):
             following = (position + 1) % len(turns)
             post = f"post {means} {following} @{turns[following].process} ../control/futexes"
             wait = f"await {means} {position} ../control/futexes"
             lines[line_of(turn)] = [wait, *turn.operations, post] if position else [*turn.operations, post, wait]
-        return flatten(self._run(lines, rounds=int(rounds)))
+        self._send(lines, rounds=int(rounds))
+        self.relays_by_futex = means == "futex"
+        if event:
+            events.happen(self, " ".join(event))
+        self.relays_by_futex = False
+        return flatten(self._receive(lines)[1])
 
     def step_race(self, rounds, turns):
         """In each round two threads make the first two turns at once. The second thread then makes the third turn.
@@ -235,9 +259,10 @@ class Play:
                 actor.await_gate("second")
         for actor in actors if pace != "hurried" else []:
             actor.await_gate("second")
-        self.last_kill = None
+        self.last_kill, self.gated_outsider = None, self.actors[OUTSIDER] in actors
         for event in filter(None, " ".join(words).split(",")):
             events.happen(self, event)
+        self.gated_outsider = False
         for actor in actors:
             actor.open_gate("second")
         begun, results = self._receive(lines)

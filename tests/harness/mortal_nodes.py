@@ -67,8 +67,22 @@ class MortalCluster:
         cluster.environment["XDG_CONFIG_HOME"] = tempfile.mkdtemp(dir=self.stage.directory)
         self.stage.user.give(cluster.environment["XDG_CONFIG_HOME"])
         cluster.omxsup("cluster", "init", "--no-start")
-        self.home = cluster.daemon("--name=head", "--metrics=127.0.0.1:0")
+        self._start_home()
         self.nodes = {name: MortalNode(cluster, name, cpu, options) for name, options in nodes.items()}
+        self.await_nodes()
+
+    def _start_home(self):
+        self.home = self.cluster.daemon("--name=head", "--metrics=127.0.0.1:0")
+
+    def restart(self):
+        """All daemons are killed, and start again."""
+        for node in self.nodes.values():
+            node.kill()
+        processes.kill_all([self.home.pid, *processes.descendants(self.home.pid)])
+        self.home.process.wait()
+        self._start_home()
+        for node in self.nodes.values():
+            node.start()
         self.await_nodes()
 
     def await_nodes(self):

@@ -52,6 +52,11 @@ def parent_of(pid):
     return int(_field(pid, "PPid"))
 
 
+def innermost_pid(pid):
+    """The pid that the process itself sees, or 0 if it has ended."""
+    return int(_read(pid, "status").partition("\nNSpid:")[2].partition("\n")[0].rpartition("\t")[2] or 0)
+
+
 def ignores(pid, number):
     """A signal whose default action is none. Pending it would be seen."""
     masks = dict(line.split(":\t") for line in _read(pid, "status").splitlines() if line.startswith(("SigBlk", "SigCgt")))

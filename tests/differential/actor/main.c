@@ -207,7 +207,8 @@ void serve_as(const char* name) {
     for (int i = 0; i < 4; i++) {
         char path[kLineBytes];
         snprintf(path, sizeof path, "%s/%s.%s", control_directory, name, channels[i]);
-        int fd = open(path, kCommands + i == kReplies ? O_WRONLY : O_RDONLY);
+        // The test closes its ends for a save, and the actor must not notice that.
+        int fd = open(path, O_RDWR);
         if (fd < 0 || close_after(fd, dup2(fd, kCommands + i)) < 0) give_up(path);
     }
     for (int i = 0; i < kThreads; i++) threads[i].is_started = false;
