@@ -1,6 +1,8 @@
 // What `omxsup save` and a supervisor tell each other (docs/internals/saving.md#the-cut). The steps are JobRequests on
 // one connection, and the job goes on when that is closed.
 #pragma once
+#include "loader/os/address_ranges.h"
+#include "loader/procfs/maps.h"
 #include "supervisor/savefile/saved_job.h"
 
 namespace omx {
@@ -17,13 +19,26 @@ struct FreezeTerms {
 constexpr std::string_view kFreezeStepDone = "held";
 constexpr std::string_view kSavedByAnother = "another command is saving it";
 
+struct ProcessDump {
+    SavedProcess process;  // Without memory and files.
+    Ranges holes;          // Of its large shared anonymous mappings. Reading them would fill them.
+    OMX_FIELDS(process, holes)
+};
+
+using StandardStreams = std::array<FileId, 3>;
+// The files that a process has as 0, 1 and 2.
+StandardStreams standard_streams_of(HomePid);
+
 // It precedes the last answer in a `library` frame.
 struct FreezeReport {
     std::vector<HomePid> processes;
     SavedOptions options;
-    RawText own_file;                 // Of --save-to.
-    std::vector<SavedProcess> dumps;  // Without memory and files. Each has a frame of its own.
-    OMX_FIELDS(processes, options, own_file, dumps)
+    RawText own_file;  // Of --save-to.
+    // The leader knows the streams with which the job's command began.
+    HomePid command;
+    StandardStreams streams{};
+    std::vector<ProcessDump> dumps;  // Each has a frame of its own.
+    OMX_FIELDS(processes, options, own_file, command, streams, dumps)
 
     void encode(Writer& out) const { codec::put(out, *this); }
 };

@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
 #include "protocol/security/hex.h"
 #include "supervisor/base/job_setup.h"
@@ -52,6 +53,14 @@ SavedOptions options_of(const JobSetup& setup) {
 }
 
 }  // namespace
+
+StandardStreams standard_streams_of(HomePid pid) {
+    StandardStreams streams{};
+    for (size_t number = 0; number < streams.size(); number++)
+        if (struct stat file{}; cached_stat(fmt::format("/proc/{}/fd/{}", pid.value, number), file))
+            streams.at(number) = {file.st_dev, file.st_ino};
+    return streams;
+}
 
 bool JobFreezer::answers(uint64_t client, const AskFrame& ask) {
     auto step = job_request_in(ask);
@@ -142,8 +151,8 @@ Status JobFreezer::dump(HomePid pid) {
     }
     auto saved = dump_process(*p, injector_, stops_, terms_);
     if (!saved) return std::unexpected(saved.error());
-    saved->queue_standing = std::to_underlying(hooks_.queue_standing_of(pid));
-    saved->is_dumpable = !opened_.contains(pid);
+    saved->process.queue_standing = std::to_underlying(hooks_.queue_standing_of(pid));
+    saved->process.is_dumpable = !opened_.contains(pid);
     control_.send(client_, FrameType::library, FreezeReport{.dumps = {std::move(*saved)}});
     return {};
 }
@@ -183,8 +192,10 @@ bool JobFreezer::tend() {
     }
     step_ = JobRequest::none;
     if (!waits) return control_.refuse(client_, waits.error().what), false;
-    control_.send(client_, FrameType::library,
-                  FreezeReport{pids_in(table_), options_of(setup_), RawText(setup_.saves.file)});
+    control_.send(
+        client_, FrameType::library,
+        FreezeReport{pids_in(table_), options_of(setup_), RawText(setup_.saves.file),
+                     setup_.founds_job && !setup_.is_only_for_save ? setup_.identity.pid : HomePid(), streams_});
     control_.send(client_, FrameType::moved,
                   MovedFrame{.step = MovedFrame::Step::done, .text = std::string(kFreezeStepDone)});
     return report_.tally().is_killed();
@@ -194,6 +205,8 @@ void JobFreezer::thaw_threads() {
     for (auto [tid, status] : std::exchange(stops_, {})) {
         auto* t = table_.thread(tid);
         if (!t || t->call.state() != DeputyCall::State::resting) continue;
+        // The stops of the save were no waits of its own.
+        if (t->waits_on) t->waits_on->sleeps = sleeps_of(tid).value_or(0);
         t->call.run_at_home();
         t->process->state.ask(Next::replay_stop, tid, status);
     }

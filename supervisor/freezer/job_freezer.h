@@ -38,6 +38,7 @@ public:
           outgoing_(outgoing),
           automatic_(automatic),
           hooks_(std::move(hooks)),
+          streams_(setup.founds_job ? standard_streams_of(setup.identity.pid) : StandardStreams()),
           next_look_(loop, [] {}) {}
 
     // Returns false if the request is none of its own.
@@ -77,7 +78,8 @@ private:
     std::set<HomePid> pinned_;    // They were wanted at home before the save.
     std::set<HomePid> recalled_;  // They go back to the node after it.
     std::set<HomePid> opened_;    // They have been made dumpable.
-    Alarm next_look_;             // It only wakes the loop.
+    StandardStreams streams_;
+    Alarm next_look_;  // It only wakes the loop.
 };
 
 }  // namespace omx

@@ -9,6 +9,7 @@
 #include <sstream>
 
 #include "loader/dump/capture.h"
+#include "loader/dump/guest_capture.h"
 
 #include "loader/image/cpu_timers.h"
 #include "loader/image/image_check.h"
@@ -157,6 +158,27 @@ void ask_about_process(CallInjector& lead, Image& image, SavedProcess& saved) {
     ask_timers(lead, image, saved);
 }
 
+// A page in swap would look like a hole. None comes back from there while the job is frozen.
+Ranges ask_for_holes(CallInjector& lead) {
+    constexpr uint64_t kStep = kPage * kPage, kMostHoles = 1 << 20;
+    Ranges holes;
+    for (const auto& mapping : maps_of(lead.tid())) {
+        if (!is_shared_anonymous(mapping) || mapping.end - mapping.start < kStep) continue;
+        for (auto at = mapping.start; at < mapping.end && holes.size() < kMostHoles; at += kStep) {
+            auto bytes = std::min(kStep, mapping.end - at);
+            if (lead.call(SYS_mincore, at, bytes, lead.scratch()) != 0) break;
+            auto is_resident = lead.get<std::array<uint8_t, kPage>>();
+            for (uint64_t page = 0; page < bytes / kPage; page++)
+                if (!(is_resident.at(page) & 1)) append(holes, {at + page * kPage, at + (page + 1) * kPage});
+        }
+    }
+    if (holes.empty()) return holes;
+    auto totals = read_proc_file(fmt::format("/proc/{}/smaps_rollup", lead.tid().value));
+    auto swap = totals.find("\nSwap:");
+    bool has_swapped = swap == std::string::npos || totals[totals.find_first_of("0123456789", swap)] != '0';
+    return has_swapped || !lead.status() ? Ranges() : holes;
+}
+
 void ask_about_thread(CallInjector& thread, ThreadState& state, SavedThread& saved) {
     constexpr int kPriorityOfThread = 1;
     thread.require("asking for its alternate stack", SYS_sigaltstack, 0, thread.scratch());
@@ -177,7 +199,8 @@ void ask_about_thread(CallInjector& thread, ThreadState& state, SavedThread& sav
 }
 
 // The threads run the injected calls with all signals blocked, and get their own state back.
-Status ask_threads(CallInjector lead, DeputyInjector& injector, ThreadStops& stops, Image& image, SavedProcess& saved) {
+Status ask_threads(CallInjector lead, DeputyInjector& injector, ThreadStops& stops, Image& image, SavedProcess& saved,
+                   Ranges& holes) {
     std::vector<ThreadState> before;
     for (const auto& thread : image.threads) {
         TraceeMemory memory(thread.tid);
@@ -196,7 +219,7 @@ Status ask_threads(CallInjector lead, DeputyInjector& injector, ThreadStops& sto
             ask_about_thread(thread, image.threads[i], saved.threads[i]);
             asked = thread.status();
         }
-        if (asked) ask_about_process(lead, image, saved), asked = lead.status();
+        if (asked) ask_about_process(lead, image, saved), holes = ask_for_holes(lead), asked = lead.status();
         lead.call(SYS_munmap, page, kPage);
     }
     for (const auto& thread : before) {
@@ -227,8 +250,8 @@ std::optional<int64_t> inject_prctl(DeputyProcess& p, DeputyInjector& injector, 
     return injector.call_in_place(lead, *instruction, SYS_prctl, {static_cast<uint64_t>(option), value}, stops[lead]);
 }
 
-Result<SavedProcess> dump_process(DeputyProcess& p, DeputyInjector& injector, ThreadStops& stops,
-                                  const FreezeTerms& terms) {
+Result<ProcessDump> dump_process(DeputyProcess& p, DeputyInjector& injector, ThreadStops& stops,
+                                 const FreezeTerms& terms) {
     HomeTid lead(p.pid.value);
     auto vdsos = vdsos_of(lead);
     auto instruction = tracee::syscall_instruction_in(lead);
@@ -245,7 +268,8 @@ Result<SavedProcess> dump_process(DeputyProcess& p, DeputyInjector& injector, Th
     for (const auto& thread : image->threads) saved.threads.push_back({.cpu = remote_cpu.of_thread(thread.tid)});
     auto ids = p.ids;
     CallInjector calls(lead, *instruction, std::bind_front(&DeputyInjector::make_call, &injector));
-    OMX_TRY(ask_threads(calls, injector, stops, *image, saved));
+    Ranges holes;
+    OMX_TRY(ask_threads(calls, injector, stops, *image, saved, holes));
     // Under Yama only a process's ancestors could read it. In a restored job the saver owns the user namespace.
     if (ptrace_scope() != 0 && !ids.is_nested())
         injector.call_in_place(lead, *instruction, SYS_prctl, {PR_SET_PTRACER, static_cast<uint64_t>(terms.saver)},
@@ -256,7 +280,7 @@ Result<SavedProcess> dump_process(DeputyProcess& p, DeputyInjector& injector, Th
     image->pid = HomePid(saved.pid = image->threads.front().tid.value);
     saved.image = encode_frame(*image);
     if (saved.image.size() > kMaxFrameBytes / 2) return fail("it has too many threads");
-    return saved;
+    return ProcessDump{std::move(saved), std::move(holes)};
 }
 
 }  // namespace omx

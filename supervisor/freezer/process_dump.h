@@ -13,7 +13,7 @@ class DeputyInjector;
 using ThreadStops = std::map<HomeTid, int>;
 
 // The process must be dumpable. It may be gone afterwards.
-Result<SavedProcess> dump_process(DeputyProcess&, DeputyInjector&, ThreadStops&, const FreezeTerms&);
+Result<ProcessDump> dump_process(DeputyProcess&, DeputyInjector&, ThreadStops&, const FreezeTerms&);
 
 // Makes a prctl in one of its threads, even if its memory is closed to the supervisor.
 std::optional<int64_t> inject_prctl(DeputyProcess&, DeputyInjector&, ThreadStops&, int option, uint64_t value);

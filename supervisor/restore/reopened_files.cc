@@ -60,7 +60,10 @@ struct flock as_record_lock(const SavedLock& lock) {
 }
 
 Result<UniqueFd> ReopenedFiles::make_unnamed(const SavedUnnamedFile& saved) {
-    auto file = saved.directory.bytes.empty() ? UniqueFd() : create_without_name(saved.directory.text());
+    // The program may still give it a name.
+    auto directory = saved.directory.text();
+    UniqueFd file(open(directory.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, S_IRUSR | S_IWUSR));
+    if (!file && !directory.empty()) file = create_without_name(directory);
     if (!file) file.reset(memfd_create(saved.name.text().c_str(), MFD_CLOEXEC | MFD_ALLOW_SEALING));
     if (!file) return fail_errno("a file without a name");
     OMX_TRY(fill_file(file.get(), saved.bytes, saved.pages, reader_, meter_));

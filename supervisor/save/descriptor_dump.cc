@@ -12,6 +12,7 @@
 
 #include "loader/dump/held_files.h"
 #include "loader/os/cpu_usage.h"
+#include "loader/os/task_status.h"
 #include "supervisor/save/kernel_objects.h"
 #include "supervisor/save/process_census.h"
 
@@ -55,10 +56,10 @@ public:
     DescriptorDump(SavedJob& job, FileContents& contents, const OutsideHolders& outside)
         : job_(job), contents_(contents), outside_(outside) {}
 
-    Status run() {
+    Status run(const StandardStreams& at_its_start) {
         for (auto& process : job_.processes)
             if (!process.is_zombie) OMX_TRY(collect(process));
-        note_standard_streams();
+        note_standard_streams(at_its_start);
         for (auto& file : held_) {
             auto object = object_of(file);
             if (!object) return refuse(file.home_pid, file.number, object.error().what);
@@ -153,7 +154,7 @@ private:
             fstatfs(file.copy.get(), &system) == 0 && (system.f_type == kQueueMagic || system.f_type == kSecretMagic))
             return fail(system.f_type == kQueueMagic ? "a POSIX message queue" : "secret memory");
         // NFS renames an open file instead of deleting it.
-        bool is_unnamed = file.facts.st_nlink == 0 || file.link.contains("/.nfs");
+        bool is_unnamed = file.facts.st_nlink == 0 || file.link.contains("/.nfs") || is_monitoring_file(file.link);
         auto other = is_unnamed && file.writes() ? outside_.holder_of(file.link, file.facts.st_ino) : std::nullopt;
         if (!is_unnamed && !file.may_be_opened_again())
             return file.leads_out = fmt::format("{}, which this user could not open again", printable(file.link)), 0;
@@ -188,6 +189,9 @@ private:
         if (auto known = objects_.find(file.id()); known != objects_.end()) return known->second;
         auto saved = read_pipe(file.copy.get(), reader);
         if (!saved) return std::unexpected(saved.error());
+        auto has_packets = [this](uint32_t index) { return held_[index].saved.flags & O_DIRECT; };
+        if (!saved->content.bytes.empty() && std::ranges::any_of(by_inode_[file.id()], has_packets))
+            return fail("a pipe that holds packets; try again");
         saved->awaits_writer = awaits_writer;
         if (file.has_its_name()) saved->path = RawText(file.link);
         return objects_[file.id()] = add(std::move(*saved));
@@ -224,6 +228,7 @@ private:
             for (uint8_t number : std::array<uint8_t, 3>{1, 2, 0})
                 if (is_there(number) && (number || !descriptor.number || !file.writes())) return number;
         }
+        if (!is_only_unknown_stream(file)) return std::nullopt;
         // A shell keeps a stream there while a command redirects it.
         for (uint8_t number = file.writes() ? 1 : 0; descriptor.number >= 10 && descriptor.closes_on_exec && number < 3;
              number++)
@@ -264,13 +269,23 @@ private:
         return {};
     }
 
-    void note_standard_streams() {
-        for (const auto& process : job_.processes) {
-            auto& standard = standard_streams_.emplace_back();
-            for (const auto& descriptor : process.descriptors)
-                if (descriptor.number < 3)
-                    standard.at(static_cast<size_t>(descriptor.number)) = held_[descriptor.file].id();
-        }
+    // Without a supervisor, the parent may show where a redirected stream belongs.
+    void note_standard_streams(const StandardStreams& at_its_start) {
+        HomePid first(job_.processes.front().home_pid);
+        if (at_its_start != StandardStreams()) standard_streams_.push_back(at_its_start);
+        for (const auto& process : job_.processes)
+            standard_streams_.push_back(standard_streams_of(HomePid(process.home_pid)));
+        standard_streams_.push_back(
+            standard_streams_of(HomePid(static_cast<pid_t>(TaskStatus(first).number("PPid").value_or(0)))));
+    }
+
+    // Of two, nothing would tell which is stdout.
+    [[nodiscard]] bool is_only_unknown_stream(const HeldFile& file) const {
+        return std::ranges::none_of(held_, [&](const HeldFile& other) {
+            auto has_it = [&](const StandardStreams& each) { return std::ranges::count(each, other.id()) > 0; };
+            return !other.leads_out.empty() && !other.is_terminal() && other.id() != file.id() &&
+                   other.writes() == file.writes() && std::ranges::none_of(standard_streams_, has_it);
+        });
     }
 
     SavedJob& job_;
@@ -279,14 +294,15 @@ private:
     std::vector<HeldFile> held_;
     std::map<FileId, std::vector<uint32_t>> by_inode_;
     std::map<FileId, uint32_t> objects_;  // Of pipes and sockets.
-    std::vector<std::array<FileId, 3>> standard_streams_;
+    std::vector<StandardStreams> standard_streams_;
     std::map<uint8_t, FileId> streams_;
 };
 
 }  // namespace
 
-Status dump_descriptors(SavedJob& job, FileContents& contents, const OutsideHolders& outside) {
-    return DescriptorDump(job, contents, outside).run();
+Status dump_descriptors(SavedJob& job, const StandardStreams& at_its_start, FileContents& contents,
+                        const OutsideHolders& outside) {
+    return DescriptorDump(job, contents, outside).run(at_its_start);
 }
 
 }  // namespace omx

@@ -1,12 +1,13 @@
 // The descriptors of a frozen job. It finds which of them share an open file and which lead out of the job, and refuses
 // those that a restore could not bring back.
 #pragma once
+#include "supervisor/freezer/freeze_requests.h"
 #include "supervisor/save/file_contents.h"
 #include "supervisor/save/outside_holders.h"
 
 namespace omx {
 
 // Fills in the job's open files and terminal, and the descriptors of its processes.
-Status dump_descriptors(SavedJob&, FileContents&, const OutsideHolders&);
+Status dump_descriptors(SavedJob&, const StandardStreams& at_its_start, FileContents&, const OutsideHolders&);
 
 }  // namespace omx

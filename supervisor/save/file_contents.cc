@@ -118,12 +118,13 @@ std::optional<uint32_t> FileContents::find_unnamed_file(const MapsEntry& mapping
     return std::nullopt;
 }
 
-uint32_t FileContents::add_shared_memory(HomeTid tid, const MapsEntry& mapping) {
+uint32_t FileContents::add_shared_memory(HomeTid tid, const MapsEntry& mapping, const Ranges& holes) {
     auto [known, is_new] = indices_.try_emplace({Use::memory, mapping.id()}, objects_.size());
     if (is_new) objects_.emplace_back(SavedUnnamedFile{.name = RawText(kSharedMemoryName), .mode = ACCESSPERMS});
     auto& bytes = std::get<SavedUnnamedFile>(objects_[known->second]).bytes;
     bytes = std::max(bytes, mapping.offset + (mapping.end - mapping.start));
-    sources_[known->second].windows.push_back({mapping.offset, mapping.end - mapping.start, mapping.start, tid});
+    for (auto [start, end] : without({{mapping.start, mapping.end}}, holes))
+        sources_[known->second].windows.push_back({mapping.offset + (start - mapping.start), end - start, start, tid});
     return known->second;
 }
 

@@ -9,6 +9,9 @@
 
 namespace omx {
 
+// A JVM keeps writing counters to this file, and other JVMs delete it when it has ended. So it is saved as memory.
+inline bool is_monitoring_file(std::string_view path) { return path.starts_with("/tmp/hsperfdata_"); }
+
 class FileContents {
 public:
     explicit FileContents(std::vector<SavedObject>& objects) : objects_(objects) {}
@@ -21,7 +24,7 @@ public:
     Result<uint32_t> add_mapped_file(int fd, const MapsEntry&, bool is_code);
     // Empty if the job has no descriptor for it.
     [[nodiscard]] std::optional<uint32_t> find_unnamed_file(const MapsEntry&) const;
-    uint32_t add_shared_memory(HomeTid, const MapsEntry&);
+    uint32_t add_shared_memory(HomeTid, const MapsEntry&, const Ranges& holes);
 
     // The job must still be frozen.
     Status write(SaveWriter&, TransferMeter&);

@@ -65,7 +65,8 @@ Status JobCut::await_answer(pid_t supervisor, Link& link) {
         if (!frame) return links_[supervisor].reset(), Status();
         if (auto report = frame->type == FrameType::library ? from_bytes<FreezeReport>(frame->body) : std::nullopt) {
             held_.insert(report->processes.begin(), report->processes.end());
-            for (auto& process : report->dumps) dumps_[process.home_pid] = std::move(process);
+            for (auto& each : report->dumps) dumps_[each.process.home_pid] = std::move(each);
+            if (report->command == job_.pid) streams_ = report->streams;
             if (report->dumps.empty() &&
                 (report->options.task_memory_bytes ||
                  (!options_.task_memory_bytes && std::ranges::count(report->processes, tree_.front().pid))))
@@ -167,7 +168,7 @@ Status JobCut::dump(SavedJob& job) {
     for (const auto& member : tree_) {
         if (!member.is_zombie && !dumps_.contains(member.pid.value))
             return refusal_about(member.pid.value, "it has ended");
-        auto& process = job.processes.emplace_back(std::move(dumps_[member.pid.value]));
+        auto& process = job.processes.emplace_back(std::move(dumps_[member.pid.value].process));
         process.home_pid = member.pid.value, process.is_zombie = member.is_zombie;
         if (auto described = describe_process(process, tree_.front().pid); !described)
             return refusal_about(member.pid.value, described.error().what);

@@ -27,6 +27,9 @@ public:
     Status check_frozen();
     // That of --save-to, if the job has one.
     [[nodiscard]] const std::string& own_file() const { return own_file_; }
+    // Those with which the job began, or zeroes if that is not known.
+    [[nodiscard]] const StandardStreams& streams() const { return streams_; }
+    [[nodiscard]] const Ranges& holes_of(pid_t home_pid) const { return dumps_.at(home_pid).holes; }
     // Kills the processes.
     Status end();
     void thaw();
@@ -48,7 +51,8 @@ private:
     std::vector<KnownProcess> own_supervisors_;
     std::vector<TreeMember> tree_;
     std::set<HomePid> held_;
-    std::map<pid_t, SavedProcess> dumps_;
+    std::map<pid_t, ProcessDump> dumps_;
+    StandardStreams streams_{};
     SavedOptions options_;
     std::string own_file_;
 };

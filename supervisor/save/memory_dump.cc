@@ -56,6 +56,9 @@ Status MemoryDump::add(const MapsEntry& mapping, Region region, HomeTid tid, boo
         return add_region(region, mapping.path == "[stack]" ? RegionKind::stack : RegionKind::anonymous), Status();
     if (auto unnamed = files.find_unnamed_file(mapping))
         return add_region(region, mapping.shared ? RegionKind::shared_anonymous : RegionKind::file, unnamed), Status();
+    if (mapping.shared && is_monitoring_file(mapping.path) && !(mapping.traits & trait::never_written))
+        return add_region(region, RegionKind::shared_anonymous, files.add_shared_memory(tid, mapping, holes_)),
+               Status();
     UniqueFd place(open(mapping.path.c_str(), O_PATH | O_CLOEXEC));
     struct stat facts{};
     if (place && fstat(place.get(), &facts) == 0 && !S_ISREG(facts.st_mode)) return fail("belongs to a device");
@@ -72,11 +75,11 @@ Status MemoryDump::add(const MapsEntry& mapping, Region region, HomeTid tid, boo
         return fail("is shared, of a file that cannot be opened again");
     if (auto other = outside.mapper_of(mapping))
         return fail(fmt::format("is shared with process {}, which is outside the job", other->value));
-    return add_region(region, RegionKind::shared_anonymous, files.add_shared_memory(tid, mapping)), Status();
+    return add_region(region, RegionKind::shared_anonymous, files.add_shared_memory(tid, mapping, holes_)), Status();
 }
 
-Result<MemoryDump> MemoryDump::plan(SavedProcess& process, FileContents& files, OutsideHolders& outside,
-                                    bool includes_secrets) {
+Result<MemoryDump> MemoryDump::plan(SavedProcess& process, const Ranges& holes, FileContents& files,
+                                    OutsideHolders& outside, bool includes_secrets) {
     HomeTid tid(process.home_pid);
     auto image = Image::decode(process.image);
     if (!image || image->regions.size() != 1) return fail("its supervisor has sent a bad image");
@@ -84,7 +87,7 @@ Result<MemoryDump> MemoryDump::plan(SavedProcess& process, FileContents& files, 
     auto maps = directory ? read_smaps(*directory) : std::unexpected(directory.error());
     if (!maps) return std::unexpected(maps.error());
     MemoryDump dump;
-    dump.image_ = std::move(*image);
+    dump.image_ = std::move(*image), dump.holes_ = holes;
     const auto ours = dump.image_.regions.front();
     Vdsos vdsos{.ours = {ours.start, ours.end}};
     std::set<FileId> code;

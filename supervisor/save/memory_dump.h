@@ -9,7 +9,8 @@ namespace omx {
 class MemoryDump {
 public:
     // Completes the process's image with its regions. The error says what cannot be saved.
-    static Result<MemoryDump> plan(SavedProcess&, FileContents&, OutsideHolders&, bool includes_secrets);
+    static Result<MemoryDump> plan(SavedProcess&, const Ranges& holes, FileContents&, OutsideHolders&,
+                                   bool includes_secrets);
     Status write(SavedProcess&, SaveWriter&, TransferMeter&) const;
 
 private:
@@ -17,6 +18,7 @@ private:
     void add_region(Region, RegionKind, std::optional<uint32_t> object = {}, bool is_read_whole = false);
 
     Image image_;
+    Ranges holes_;
     std::vector<PageRange> own_;
     uint64_t vdso_copy_at_ = 0;
 };

@@ -125,7 +125,7 @@ Status describe_process(SavedProcess& process, HomePid first) {
     process.started = stat[TaskStat::began];
     process.exit_signal = static_cast<int32_t>(stat[kExitSignalField]);
     process.wait_status = static_cast<int32_t>(stat[kExitCodeField]);
-    if (process.pid == 1) return fail("it is pid 1");
+    if (process.pid == 1) return fail("it is pid 1, as in a container");
     if (process.is_zombie) return {};
     for (auto tid : tasks_of(pid)) OMX_TRY(check_surroundings(tid, pid, first));
     process.umask = static_cast<uint32_t>(number_in(status, "Umask", 8));

@@ -102,18 +102,18 @@ struct SaveOutcome {
     uint64_t written_bytes = 0;
 };
 
-Status write_frozen(SavedJob& job, FileContents& files, const FreezeTerms& terms, SaveWriter& writer,
+Status write_frozen(const JobCut& cut, SavedJob& job, FileContents& files, const FreezeTerms& terms, SaveWriter& writer,
                     TransferMeter& meter) {
     OutsideHolders outside(job.processes);
     note_terminal(job);
     OMX_TRY(plan_tree(job));
-    OMX_TRY(dump_descriptors(job, files, outside));
+    OMX_TRY(dump_descriptors(job, cut.streams(), files, outside));
     std::vector<std::pair<SavedProcess*, MemoryDump>> memories;
     uint64_t expected_bytes = 0;
     for (auto& process : job.processes) {
         if (process.is_zombie) continue;
 
-        auto memory = MemoryDump::plan(process, files, outside, terms.includes_secrets);
+        auto memory = MemoryDump::plan(process, cut.holes_of(process.home_pid), files, outside, terms.includes_secrets);
         if (!memory) return refusal_about(process.home_pid, memory.error().what);
         memories.emplace_back(&process, std::move(*memory));
         expected_bytes += TaskStatus(HomePid(process.home_pid)).number("RssAnon").value_or(0) << 10;
@@ -141,7 +141,7 @@ Result<SaveOutcome> save_once(Loop& loop, const JobIdentity& identity, const Sav
         std::filesystem::weakly_canonical(std::filesystem::absolute(options.file, error), error) ==
         std::filesystem::weakly_canonical(cut.own_file(), error);
     if (is_automatic) drop_ending_signals(job);
-    OMX_TRY(write_frozen(job, files, terms, **writer, meter));
+    OMX_TRY(write_frozen(cut, job, files, terms, **writer, meter));
     OMX_TRY(cut.check_frozen());
     // Its handlers might remove files that the save needs.
     bool ends_job = options.ends_job || (is_automatic && is_told_to_end(job));

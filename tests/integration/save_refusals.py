@@ -2,6 +2,7 @@
 import contextlib
 import fcntl
 import os
+import pathlib
 import re
 import signal
 import socket
@@ -275,3 +276,14 @@ def case_a_restore_refuses_a_bad_file(ctx):
         saves.fails("restore", path, naming=reason)
     ctx.expect(log.read_text() == "later", "a refused restore has cut an output")
     saves.finish(saves.restore("--truncate-outputs"), err="log is cut")
+
+
+def case_a_save_of_version_1_is_restored(ctx):
+    """Its program copies a line, and has its child print what a pipe held. The program's file does not exist."""
+    saves = Saves(ctx)
+    saves.file.write_bytes((pathlib.Path(__file__).parents[1] / "samples/save-v1").read_bytes())
+    saves.file.chmod(0o600)
+    ctx.user.give(saves.file)
+    job = saves.restore(stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    out, _ = job.communicate(b"hello\n", ctx.stage.timeout_s)
+    ctx.expect((job.returncode, out) == (7, b"hello\nfrom the pipe\n"), f"it gave {job.returncode} and {out}")

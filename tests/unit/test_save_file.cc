@@ -7,9 +7,9 @@
 
 #include "loader/image/image_check.h"
 #include "protocol/security/hex.h"
-#include "supervisor/savefile/file_digests.h"
 #include "supervisor/savefile/save_writer.h"
 #include "supervisor/savefile/tree_plan.h"
+#include "tests/unit/filled_message.h"
 #include "tests/unit/recording.h"
 #include "tests/unit/small_save.h"
 
@@ -161,10 +161,14 @@ TEST_CASE("save file: version 1 is read whole") {
 }
 
 TEST_CASE("save file: version 1 of every kind of object has the same encoding") {
-    auto job = small_saved_job();
-    for (auto& process : job.processes) process.image.clear(), process.timers.resize(1);
-    job.processes[0].descriptors[0].watched.resize(1);
-    CHECK(checksum_of(to_bytes(job)) == PageDigest{0, 0});
+    Recording recording("save-manifest-v1.txt");
+    for_each_filled<SavedObject>([&](size_t index, const SavedObject& object) {
+        recording.check_bytes(fmt::format("object{}", index), to_bytes(object));
+    });
+    recording.check_bytes("file", to_bytes(filled_message<SavedOpenFile>()));
+    recording.check_bytes("descriptor", to_bytes(filled_message<SavedDescriptor>()));
+    recording.check_bytes("timer", to_bytes(filled_message<SavedTimer>()));
+    recording.check_bytes("options", to_bytes(filled_message<SavedOptions>()));
 }
 
 TEST_CASE("tree plan: each process gets its group and session") {

@@ -2,6 +2,7 @@
 import json
 import pathlib
 import re
+import shlex
 
 from lab import Job
 from machines import await_value, expect
@@ -19,6 +20,20 @@ def share(seconds):
     return (time.process_time() - cpu) / seconds
 share(3)
 print(share(8))'"""
+
+# Its workers log until there is a file called "stop". The last line says whether any step was lost or repeated.
+LOGGING_POOL = """import multiprocessing, os, time
+def step(number):
+    return number, time.monotonic()
+pid, kernels, last, count = os.getpid(), {os.uname().release}, 0, 0
+with multiprocessing.Pool(2) as pool, open("log", "w", 1) as log:
+    while not os.path.exists("stop"):
+        number, now = pool.apply(step, [count])
+        assert last <= now <= time.monotonic()
+        print(number, file=log)
+        last, count = now, count + 1
+        time.sleep(0.2)
+print(pid == os.getpid(), len(kernels | {os.uname().release}), list(map(int, open("log"))) == list(range(count)))"""
 
 
 def check_the_machines_are_what_labs_have(lab):
@@ -48,6 +63,30 @@ def check_signals_on_both_kernels(lab):
             expect(lab.here.run(user, f"omxsup run {place} /opt/{name}") == native, f"{name} differs with {place}")
     for machine in lab.machines:
         lab.figures.append(f"{machine.name}: {machine.run(user, 'omxsup doctor | grep killed').strip()}")
+
+
+def check_a_job_is_saved_at_a_shutdown_and_finishes_under_another_kernel(lab):
+    def await_progress():
+        lines = int(lab.here.run(user, "cat job/log 2>/dev/null | wc -l"))
+        await_value(lambda: lab.here.call(user, "cat job/log job/messages").stdout,
+                    lambda log: log.count("\n") > lines + 3, "the job to log")
+
+    user = lab.account()
+    lab.cluster(user)
+    command = f"python3 -c {shlex.quote(LOGGING_POOL)} >output 2>messages </dev/null"
+    lab.here.run(user, f"mkdir job; cd job; setsid -f omxsup run --name pool --save-to pool.omx -- {command}")
+    await_progress()
+    worker = max(row["pid"] for row in json.loads(lab.here.run(user, "omxsup ps --json")))
+    lab.here.run(user, f"omxsup migrate {worker} vm2")
+    lab.here.reboot()
+    lab.here.run(user, "cd job; cat messages >&2; omxsup restore --info pool.omx; "
+                       "setsid -f omxsup restore pool.omx >/dev/null 2>>messages </dev/null")
+    await_progress()
+    lab.here.run(user, "omxsup save --exit pool job/pool.omx; tar c job | ssh vm2 tar x")
+    lab.install(lab.there)
+    lab.undo(lab.there, "dpkg --remove omxsup")
+    said = lab.there.run(user, "cd job; touch stop; omxsup restore pool.omx; cat output messages")
+    expect(said == "True 2 True\n", f"the job has said:\n{said}")
 
 
 def export_homes(lab):
