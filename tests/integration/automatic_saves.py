@@ -7,7 +7,7 @@ import struct
 from context import supervisor_of
 from harness import processes
 from harness.cluster import await_value
-from saving import PROGRAMS, TWO_CHILDREN, Saves
+from saving import PROGRAMS, QUIET, TWO_CHILDREN, Saves
 
 PAGE = 4096
 OFTEN = "--save-every=1s"
@@ -89,7 +89,7 @@ def case_a_shutdown_saves_a_job(ctx):
         for number in signal.SIGSTOP, signal.SIGTERM, signal.SIGCONT:
             for pid in everyone:
                 os.kill(pid, number)
-        is_ended(saves, job, -signal.SIGKILL, err=r"\A\Z")
+        is_ended(saves, job, -signal.SIGKILL, err=QUIET)
         ctx.expect(not (saves.work / "cleaned").exists(), "the job's handler has run")
         expect_restored(saves, "[os.kill(pid, signal.SIGUSR1) or os.wait()[1] for pid in children]", [10, 10])
         saves.file.unlink()
@@ -123,7 +123,7 @@ def case_a_job_that_is_ended_on_purpose_is_not_saved(ctx):
     for name, (end, status) in endings.items():
         job = saving_job(saves, CLEANS_UP + "signal.signal(signal.SIGINT, signal.SIG_DFL)")
         end(job)
-        is_ended(saves, job, status, err=r"\A\Z")
+        is_ended(saves, job, status, err=QUIET)
         ctx.expect(not saves.file.exists(), f"{name} has saved the job")
 
 
@@ -161,11 +161,11 @@ def case_the_line_about_a_lost_process_names_the_last_save(ctx):
 def case_a_restored_job_goes_on_saving_itself(ctx):
     saves = Saves(ctx)
     job = saving_job(saves, "count = 0", OFTEN)
-    for count in 1, 2:
+    for count, number in (1, signal.SIGHUP), (2, signal.SIGTERM):
         saves.answers(job, "(count := count + 1)", count)
         await_next_save(saves)
-        job.terminate()
-        is_ended(saves, job, -signal.SIGKILL, err=r"\A\Z")
+        job.send_signal(number)
+        is_ended(saves, job, -signal.SIGKILL, err=QUIET)
         last = saves.file.read_bytes()
         job = saves.restore(*["--no-save"] * (count == 2))
     saves.answers(job, "count", 2)

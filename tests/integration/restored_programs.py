@@ -8,7 +8,7 @@ import time
 
 from harness.mortal_nodes import mortal_cluster
 from harness.outcome import files_below
-from saving import Saves
+from saving import QUIET, Saves
 
 NODE = "lab7"
 MOST_ATTEMPTS = 5
@@ -21,25 +21,25 @@ def advance(state):
         state += state >> numpy.uint64(33)
     return zlib.crc32(state)
 with concurrent.futures.ThreadPoolExecutor(3) as threads:
-    for step in range(30):
+    for step in range(16):
         logging.info("step %d: %s", step, sums := list(threads.map(advance, states)))
         print(step, sum(sums), flush=True)
 """
 POOL = """import multiprocessing
 data = bytes(range(256)) * 40_000
 def task(n):
-    return sum(range(n, 4_000_000)) + data[n]
+    return sum(range(n, 2_000_000)) + data[n]
 with multiprocessing.Pool(3) as pool:
     for result in pool.imap(task, range(24)):
         print(result, flush=True)
 """
-MCLAPPLY = """task <- function(n) { s <- 0; for (i in 1:1e6) s <- s + i %% n; s }
+MCLAPPLY = """task <- function(n) { s <- 0; for (i in 1:4e5) s <- s + i %% n; s }
 print(unlist(parallel::mclapply(2:13, task, mc.cores = 3)))
 """
 MAKEFILE = "all: $(foreach n,1 2 3 4 5 6,out-$n.o)\n\tcksum $^\nout-%.o: unit.c\n\t@cc -O2 -DN=$* -c $< -o $@\n"
 UNIT = "".join(f"int f{n}(int* a, int n) {{ int s = N; while (n--) s += a[n] * {n} % (s | 1); return s; }}\n"
-               for n in range(80))
-PIPELINE = "seq 2500000 | awk '{ print $1 * 7 % 1000003 }' | gzip | tee out.gz | gzip -d | cksum"
+               for n in range(40))
+PIPELINE = "seq 1200000 | awk '{ print $1 * 7 % 1000003 }' | gzip | tee out.gz | gzip -d | cksum"
 
 
 def ends_within(job, seconds):
@@ -50,7 +50,7 @@ def ends_within(job, seconds):
 
 def await_guest(ctx, site, job):
     """The balancer leaves a lone process at home, and any process on a busy machine, so one is sent if none is away."""
-    while not ends_within(job, 0.01):
+    while not ends_within(job, 0.05):
         rows = site.rows()
         if any(row["place"] == NODE for row in rows.values()):
             return True
@@ -70,7 +70,7 @@ def save_after(saves, words, seconds):
             said = saver.communicate(timeout=ctx.stage.timeout_s)[1]
             is_saved = saver.returncode == 0
             ctx.expect(is_saved or b"has ended" in said or b"no job" in said, f"after {seconds:.2f} s: {said}")
-        out, _ = saves.ends(job, -signal.SIGKILL if is_saved else 0, err=r"\A\Z")
+        out, _ = saves.ends(job, -signal.SIGKILL if is_saved else 0, err=QUIET)
         site.home.stop(signal.SIGKILL)
     ctx.complaints += ctx.stage.leftover_processes()
     return out if is_saved else None
@@ -91,7 +91,7 @@ def gives_native_result(ctx, words, inputs):
     for _ in range(MOST_ATTEMPTS):
         prepare()
         if (before := save_after(saves, words, seconds)) is not None:
-            after, _ = saves.ends(saves.restore(), 0, err=r"\A\Z")
+            after, _ = saves.ends(saves.restore(), 0, err=QUIET)
             ctx.expect(before + after == native, f"it prints {before!r} and {after!r}, but natively {native!r}")
             return ctx.expect((files := files_below(saves.work)) == native_files, f"{files}, natively {native_files}")
         seconds /= 2

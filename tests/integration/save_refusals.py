@@ -10,9 +10,11 @@ import struct
 import subprocess
 
 from context import wait_until
+from denials import need_landlock
 from harness import isolation
 from interface import FAILURE
-from saving import Saves
+from policy_rules import rule
+from saving import QUIET, Saves
 
 # Each expression gives a descriptor, which the job can close again.
 DESCRIPTORS = {
@@ -96,6 +98,19 @@ def case_a_save_refuses_processes_that_it_cannot_bring_back(ctx):
     saves.answers(job, "os.kill(child, 9) or os.wait()[1]", 9)
     saves.finish(job)
     ctx.expect(not saves.file.exists(), "a refusal leaves a file")
+
+
+def case_a_save_is_no_way_out_of_a_policy(ctx):
+    need_landlock(ctx)
+    saves = Saves(ctx)
+    saves.save_and_end(saves.answerer())
+    (saves.work / "private").mkdir()
+    rule(ctx, "deny-paths = '~/private'")
+    saves.refuses_to_restore("cannot be enforced on a restored job")
+    saves.fails("run", "--save-to", saves.file, "true", naming="cannot be saved")
+    job = saves.answerer("", *saves.on_node())
+    refuses_to_save(saves, job, f"process {job.pid} .*a policy confines it")
+    saves.finish(job)
 
 
 def case_secrets_are_saved_only_with_a_flag(ctx):
@@ -214,7 +229,7 @@ def case_a_restore_cuts_outputs_that_have_only_grown(ctx):
     for word, cut in ("first", None), ("second", "log.cut"), ("third", "log.cut-2"):
         job = saves.restore("--truncate-outputs") if cut else job
         saves.answers(job, f"log.write(b'{word}')", len(word))
-        saves.finish(job, err=rf"log is cut to 6 bytes, and the rest is in .*/{cut}$" if cut else r"\A\Z")
+        saves.finish(job, err=rf"log is cut to 6 bytes, and the rest is in .*/{cut}$" if cut else QUIET)
     files = {path.name: path.read_text() for path in saves.work.iterdir()}
     ctx.expect(files == {"log": "saved third", "log.cut": "first", "log.cut-2": "second"}, f"the files are {files}")
     saves.write("log", "other and longer")

@@ -10,7 +10,7 @@ from harness import processes
 from harness.cluster import await_value
 from harness.mortal_nodes import mortal_cluster
 from hosts import as_user
-from saving import ANSWERS, PYTHON, TWO_CHILDREN, Saves
+from saving import ANSWERS, PYTHON, QUIET, TWO_CHILDREN, Saves
 from task_queue import LARGE
 from terminal import PROMPT, Terminal
 from ushering import tight_home
@@ -95,7 +95,7 @@ def case_a_restored_job_moves_and_is_saved_again(ctx):
                 site.cluster.omxsup("migrate", pid, place)
                 saves.answers(job, "ticks(), os.getpid()", (True, first_pid))
             site.cluster.omxsup("save", "--exit", "sweep", saves.file)
-            saves.ends(job, -signal.SIGKILL, err=r"\A\Z")
+            saves.ends(job, -signal.SIGKILL, err=QUIET)
             await_value(lambda: site.cluster.json("jobs", first["id"])["state"], "saved".__eq__, "the job's record")
             job = site.cluster.start(ctx.stage.omxsup, "restore", saves.file)
             saves.answers(job, "ticks(), os.getpid()", (True, first_pid))
@@ -194,8 +194,8 @@ def case_a_restored_job_gets_the_streams_and_signals_of_restore(ctx):
         job.send_signal(number)
         job.wait(ctx.stage.timeout_s)
         ctx.complaints += ctx.stage.leftover_processes()
-        saves.ends(job, -number, err=r"\A\Z")
-    saves.ends(saves.restore(), 7, out=r"\A5\n\Z", err=r"\A\Z", given=b"os.write(2, b'after')\n")
+        saves.ends(job, -number, err=QUIET)
+    saves.ends(saves.restore(), 7, out=r"\A5\n\Z", err=QUIET, given=b"os.write(2, b'after')\n")
     ctx.expect((said := (saves.work / "errors").read_text()) == "before after", f"the redirected stream has {said!r}")
 
 

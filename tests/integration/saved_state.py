@@ -1,5 +1,7 @@
 """A save keeps each kind of state that docs/reference/saving.md lists. programs/keeps_state.py examines it."""
-from saving import PROGRAMS, PYTHON, Saves
+import re
+
+from saving import PROGRAMS, PYTHON, QUIET, Saves
 
 
 def undisturbed(saves, job):
@@ -32,7 +34,7 @@ def keeps(ctx, kind):
         ctx.stage.fresh_work()
         job = way(saves, saves.ready(ctx.start([*prefix, *words])))
         status, out, err = ctx.end(job, b"\n")
-        ctx.expect((status, out, err) == (7, b"kept\n", b""),
+        ctx.expect((status, out) == (7, b"kept\n") and re.match(QUIET, err.decode()),
                    f"{way.__name__}, begun {'on a node' if prefix else 'in no job'}: {status} {out!r}\n{err.decode()}")
 
 

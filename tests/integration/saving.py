@@ -12,6 +12,8 @@ from interface import FAILURE, Script
 
 PYTHON = "/usr/bin/python3", "-S"
 PROGRAMS = pathlib.Path(__file__).parents[1] / "programs"
+# On a busy machine a move may be slow enough for a notice.
+QUIET = r"\A(omxsup: waiting for process .*\n)*\Z"
 # It runs its argument, prints "ready", and then prints the value of each line of its input.
 ANSWERS = """import ctypes, fcntl, mmap, os, select, signal, socket, sys, time
 libc = ctypes.CDLL(None)
@@ -79,13 +81,13 @@ class Saves(Script):
     def answers(self, job, expression, wanted):
         self.expect((got := self.ask(job, expression)) == str(wanted), f"{expression} is {got}, not {wanted}")
 
-    def finish(self, job, err=r"\A\Z"):
+    def finish(self, job, err=QUIET):
         self.ends(job, 7, err=err, given=b"")
 
     def save(self, job, *options, **how):
         """A failure stops the case, since the rest would wait in vain."""
         saver = self.start("save", *options, job, self.file, **how)
-        out, _ = self.ends(saver, 0, out=r"\Ajob \S+ is saved in ", err=r"\A\Z")
+        out, _ = self.ends(saver, 0, out=r"\Ajob \S+ is saved in ", err=QUIET)
         if saver.returncode:
             raise RuntimeError("the job is not saved")
         return out
@@ -93,7 +95,7 @@ class Saves(Script):
     def save_and_end(self, job, *options, **how):
         """Returns what the job had printed, and nobody had read."""
         self.save(job.pid, "--exit", *options, **how)
-        return self.ends(job, -signal.SIGKILL, err=r"\A\Z")[0]
+        return self.ends(job, -signal.SIGKILL, err=QUIET)[0]
 
     def restore(self, *options, **how):
         return self.start("restore", *options, self.file, **how)

@@ -378,6 +378,15 @@ def offsets_and_flags():
 
 
 @part_of("files")
+def output_whose_mode_forbids_writing():
+    fd = os.open("object", os.O_CREAT | os.O_WRONLY, 0o444)
+    os.write(fd, b"old")
+    yield
+    os.write(fd, b"new")
+    same((text_of("object"), os.stat("object").st_mode & 0o777), ("oldnew", 0o444))
+
+
+@part_of("files")
 def locks():
     def region(start, length):
         return struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, start, length, 0)
