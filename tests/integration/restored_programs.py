@@ -33,7 +33,7 @@ with multiprocessing.Pool(3) as pool:
     for result in pool.imap(task, range(24)):
         print(result, flush=True)
 """
-MCLAPPLY = """task <- function(n) { s <- 0; for (i in 1:4e5) s <- s + i %% n; s }
+MCLAPPLY = """task <- function(n) { s <- 0; for (i in 1:1e5) s <- s + i %% n; s }
 print(unlist(parallel::mclapply(2:13, task, mc.cores = 3)))
 """
 MAKEFILE = "all: $(foreach n,1 2 3 4 5 6,out-$n.o)\n\tcksum $^\nout-%.o: unit.c\n\t@cc -O2 -DN=$* -c $< -o $@\n"

@@ -202,7 +202,7 @@ def case_a_restore_lists_the_files_that_have_changed(ctx):
     saves = Saves(ctx)
     paths = {name: saves.write(name, "0123456789") for name in ("edited", "shrunk", "gone", "grown", "mapped", "copy")}
     job = saves.answerer("files = [open(name) for name in ('edited', 'shrunk', 'gone', 'grown', 'copy')]\n"
-                         "mapped = libc.mmap(None, 10, 1, 2, fd := os.open('mapped', 0), 0); os.close(fd)\n"
+                         "mapped = libc.mmap(None, 10, 1, 1, fd := os.open('mapped', 0), 0); os.close(fd)\n"
                          "log = open('log', 'wb', 0); log.write(b'saved ')")
     saves.save_and_end(job)
     stamp = paths["edited"].stat()
