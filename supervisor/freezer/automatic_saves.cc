@@ -32,6 +32,9 @@ AutomaticSaves::AutomaticSaves(JobSetup& setup, Loop& loop, SupervisorGroup& gro
 AutomaticSaves::~AutomaticSaves() {
     if (saver_) loop_.unwatch_readable(saver_.get());
     on_frozen();
+    if (setup_.founds_job && is_on() && !setup_.saves.has_file && KnownProcess::of(setup_.command))
+        report_.say(fmt::format("the job will not be saved to {}, because its command runs untraced",
+                                printable(setup_.saves.file)));
 }
 
 std::string_view AutomaticSaves::why_over() const {
@@ -45,33 +48,45 @@ bool AutomaticSaves::is_on() const {
     return !setup_.saves.file.empty() && why_over().empty() && (group_.is_leader() || group_.leader());
 }
 
-// A sender that has exited may have been of the job, whose own signals must not be left out of a save.
-bool AutomaticSaves::is_from_outside(const siginfo_t& info) const {
+// A sender that has exited may have been of the job, whose own signals must not be left out of a save. But a job
+// hardly ever hangs itself up, or ends its own command.
+bool AutomaticSaves::is_from_outside(const siginfo_t& info, HomePid receiver) const {
     if (info.si_code == SI_KERNEL) return true;
     if (info.si_code != SI_USER && info.si_code != SI_QUEUE) return false;
     if (!info.si_pid || info.si_uid != getuid()) return true;
     if (job_clocks().time_namespace) return false;  // In a restored job, a sender from outside has no pid.
     HomePid sender(info.si_pid);
-    return !table_.process(sender) && !group_.supervisor_of(HomeTid(sender.value)) && !TaskStatus(sender).has_ended();
+    if (table_.process(sender) || group_.supervisor_of(HomeTid(sender.value))) return false;
+    return info.si_signo == SIGHUP || receiver == setup_.command || awaits_freeze_ || !TaskStatus(sender).has_ended();
 }
 
 bool AutomaticSaves::holds_back(const DeputyThread& t, const siginfo_t& info) {
     if (setup_.saves.file.empty()) return false;
     // A guest has written to a reader that the shutdown has ended already.
     if (info.si_signo == SIGPIPE && !held_.empty()) tell_leader(SaveNotice::command_ends);
+    bool is_interrupt = (info.si_signo == SIGINT || info.si_signo == SIGQUIT) && t.process->pid == setup_.command;
+    if (auto effect = is_interrupt && is_on() ? disposition(*t.process, info.si_signo) : Disposition::ignored;
+        effect != Disposition::ignored) {
+        if (effect == Disposition::handled)
+            report_.say_for_job(
+                fmt::format("the job is interrupted, so it is not saved to {} again", printable(setup_.saves.file)));
+        tell_leader(SaveNotice::command_ends);
+    }
     if (info.si_signo != SIGTERM && info.si_signo != SIGHUP) return false;
     auto& p = *t.process;
     auto effect = disposition(p, info.si_signo);
     // A handler for SIGHUP may only read a configuration again.
     bool ends = effect == Disposition::fatal || (effect == Disposition::handled && info.si_signo == SIGTERM);
     bool follows_other = effect == Disposition::handled && !held_.empty();
-    if (passing_.erase({p.pid, info.si_signo}) || !is_on() || !(ends || follows_other) || !is_from_outside(info)) {
+    if (passing_.erase({p.pid, info.si_signo}) || !is_on() || !(ends || follows_other) ||
+        !is_from_outside(info, p.pid)) {
         if (ends && p.pid == setup_.command && is_on()) tell_leader(SaveNotice::command_ends);
         return false;
     }
     held_[{p.pid, info.si_signo}] = KnownProcess::of(p.pid).value_or(KnownProcess());
     for (auto& [tid, each] : p.threads)
         if (each->call.is_at_home() && !each->to_stop) each->asleep = asleep(tid), interrupt(*each);
+    awaits_freeze_ = true;
     tell_leader(SaveNotice::save_now);
     return true;
 }
@@ -81,8 +96,9 @@ bool AutomaticSaves::holds_signal_of(HomePid pid) const {
 }
 
 bool AutomaticSaves::defers_end() {
-    if (!is_on() || is_end_deferred_) return false;
-    is_end_deferred_ = true;
+    if (is_end_deferred_) return true;  // systemd sends SIGHUP after SIGTERM.
+    if (!is_on()) return false;
+    is_end_deferred_ = awaits_freeze_ = true;
     tell_leader(SaveNotice::save_now);
     return true;
 }
@@ -96,11 +112,15 @@ void AutomaticSaves::on_notice(SaveNotice notice) {
     if (notice == SaveNotice::save_now) return start_saver();
     if (notice == SaveNotice::command_ends) return void(is_command_ending_ = true);
     setup_.saves.has_file |= notice == SaveNotice::saved;
+    // That save had let the job go on before the signal came.
+    if (notice == SaveNotice::saved && std::exchange(awaits_freeze_, false) && is_on())
+        return tell_leader(SaveNotice::save_now);
     on_frozen();
     if (std::exchange(is_end_deferred_, false)) end_supervisor_();
 }
 
 void AutomaticSaves::on_frozen() {
+    awaits_freeze_ = false;
     for (const auto& [signal, process] : std::exchange(held_, {}))
         if (process.is_alive() && kill(process.pid.value, signal.second) == 0) passing_.insert(signal);
 }
@@ -117,7 +137,7 @@ void AutomaticSaves::start_saver() {
     std::array<int, 2> ends{};
     if (pipe2(ends.data(), O_CLOEXEC) < 0) return finish(std::strerror(errno));
     UniqueFd ours(ends[0]), theirs(ends[1]);
-    SaverOrder order{setup_.identity.id, RawText(setup_.saves.file), setup_.saves.includes_secrets};
+    SaverOrder order{setup_.identity, RawText(setup_.saves.file), setup_.saves.includes_secrets};
     if (auto started = spawn_self(kSaverArgument, to_bytes(order), std::array{theirs.get()}); !started)
         return finish(started.error().what);
     saver_ = std::move(ours);

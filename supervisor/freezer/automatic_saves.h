@@ -40,7 +40,7 @@ public:
 private:
     using Signal = std::pair<HomePid, int>;
     [[nodiscard]] bool is_on() const;
-    [[nodiscard]] bool is_from_outside(const siginfo_t&) const;
+    [[nodiscard]] bool is_from_outside(const siginfo_t&, HomePid receiver) const;
     void tell_leader(SaveNotice);
     void start_saver();
     void hear_saver();
@@ -55,7 +55,7 @@ private:
 
     std::map<Signal, KnownProcess> held_;
     std::set<Signal> passing_;
-    bool is_end_deferred_ = false, is_command_ending_ = false;
+    bool awaits_freeze_ = false, is_end_deferred_ = false, is_command_ending_ = false;
     Alarm timer_;
     UniqueFd saver_;
     std::string outcome_, last_failure_;

@@ -3,6 +3,7 @@
 #pragma once
 #include "loader/os/address_ranges.h"
 #include "loader/procfs/maps.h"
+#include "supervisor/accounting/job_identity.h"
 #include "supervisor/savefile/saved_job.h"
 
 namespace omx {
@@ -47,7 +48,7 @@ struct FreezeReport {
 // failure, or kSaveSucceeded.
 constexpr std::string_view kSaverArgument = "--saver", kSaveSucceeded = "+";
 struct SaverOrder {
-    std::string job;
+    JobIdentity job;
     RawText file;
     bool includes_secrets = false;
     OMX_FIELDS(job, file, includes_secrets)

@@ -264,6 +264,8 @@ Result<ProcessDump> dump_process(DeputyProcess& p, DeputyInjector& injector, Thr
     remote_cpu.commit();
     SavedProcess saved{.home_pid = p.pid.value, .timers = std::move(*timers)};
     saved.cpu = remote_cpu.total().value_or(CpuTimeUsed());
+    const auto& children = p.usage.children(is_reaped);
+    saved.cpu.childrens_user_us += children.user_us, saved.cpu.childrens_system_us += children.system_us;
     saved.is_stopped = WSTOPSIG(stops.at(lead)) != SIGTRAP;
     for (const auto& thread : image->threads) saved.threads.push_back({.cpu = remote_cpu.of_thread(thread.tid)});
     auto ids = p.ids;

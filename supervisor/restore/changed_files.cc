@@ -82,8 +82,9 @@ Result<ChangedFiles> ChangedFiles::check(const SavedJob& job, bool may_truncate,
         auto growth = data ? growth_of(*data, meter) : 0;
         if (growth == 0U) continue;
         // If its directory is gone too, so are files that the job had closed.
-        if (!growth && growth.error().code == ENOENT && data->has_copy && has_rebooted &&
-            check_path({RawText(std::filesystem::path(data->path.text()).parent_path().string())}))
+        bool is_lost_in_reboot = !growth && growth.error().code == ENOENT && has_rebooted &&
+                                 check_path({RawText(std::filesystem::path(data->path.text()).parent_path().string())});
+        if (data->has_copy && (is_lost_in_reboot || is_semaphore_file(data->path.text())))
             changed.deleted_.push_back(data);
         else if (!growth)
             complain(data->path, growth.error().what);
@@ -103,6 +104,7 @@ Result<ChangedFiles> ChangedFiles::check(const SavedJob& job, bool may_truncate,
 Status ChangedFiles::recreate(SaveReader& reader, TransferMeter& meter) const {
     for (const auto* data : deleted_) {
         auto path = data->path.text();
+        if (is_semaphore_file(path)) unlink(path.c_str());
         UniqueFd file(open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR));
         if (!file) return fail_errno(printable(path));
         auto made = reader.read_pages(data->copy, meter,

@@ -17,7 +17,10 @@ JobProxy::JobProxy(const SavedJob& job, HomePid root, HomePid foreground)
     sigemptyset(&passed);
     for (int signal :
          {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM, SIGWINCH, SIGTSTP, SIGCONT, SIGTTOU})
-        sigaddset(&passed, signal);
+        // What is ignored, as under nohup, stays so.
+        if (struct sigaction now{};
+            signal == SIGCONT || sigaction(signal, nullptr, &now) < 0 || now.sa_handler != SIG_IGN)
+            sigaddset(&passed, signal);
     sigprocmask(SIG_BLOCK, &passed, nullptr);
     signals_.reset(signalfd(-1, &passed, SFD_CLOEXEC));
     if (getsid(root.value) == getsid(0)) terminal_.reset(open("/dev/tty", O_RDWR | O_CLOEXEC));

@@ -83,14 +83,14 @@ Result<UniqueFd> remake(const SavedListener& saved) {
     const auto* generic = reinterpret_cast<const sockaddr*>(&address);
     UniqueFd probe(socket(AF_UNIX, saved.type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
     // The saved job has left its socket's name behind.
-    if (struct stat facts{}; lstat(name.c_str(), &facts) == 0 && S_ISSOCK(facts.st_mode) &&
+    if (struct stat facts{}; probe && lstat(name.c_str(), &facts) == 0 && S_ISSOCK(facts.st_mode) &&
                              connect(probe.get(), generic, size) < 0 && errno == ECONNREFUSED)
         unlink(name.c_str());
     UniqueFd listener(socket(AF_UNIX, saved.type | SOCK_CLOEXEC, 0));
     auto before = umask(S_IRWXG | S_IRWXO);
     bool listens = listener && bind(listener.get(), generic, size) == 0 && listen(listener.get(), saved.backlog) == 0;
     umask(before);
-    if (!listens) return fail_errno(fmt::format("listening at {}", printable(name)));
+    if (!listens) return fail_errno(fmt::format("listening at {}", printable(name.substr(0, name.find('\0', 1)))));
     return listener;
 }
 

@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <thread>
 
 #include "loader/image/cpu_needs.h"
 #include "loader/image/thread_state.h"
@@ -42,9 +43,10 @@ Result<UniqueFd> claim_job(const SavedJob& job) {
     for (const auto& running : running_jobs(**loop, JobRequest::identify))
         for (const auto& [pid, row] : running.processes)
             if (running.identity.id == job.id && KnownProcess::of(pid)) return still_runs(", as job " + job.id);
-    auto sign = abstract_socket(fmt::format("omxsup-restored/{}/{}", geteuid(), job.id), bind);
-    if (!sign) return still_runs(", since it has been restored already");
-    return sign;
+    // The init of a copy that has just ended needs a moment to exit.
+    for (int attempt = 0; attempt < 100; attempt++, std::this_thread::sleep_for(std::chrono::milliseconds(10)))
+        if (auto sign = abstract_socket(fmt::format("omxsup-restored/{}/{}", geteuid(), job.id), bind)) return sign;
+    return still_runs(", since it has been restored already");
 }
 
 // A program has chosen its code by the CPU on which it began.
@@ -139,7 +141,7 @@ int end_as(int status) {
 }
 
 // Returns the wait status.
-Result<int> restore_job(std::optional<SaveReader>& reader, const RestoreOptions& given) {
+Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions& given) {
     const auto& job = reader->job();
     auto options = options_for(job, given);
     OMX_TRY(prepare_to_resume(options));
@@ -187,7 +189,7 @@ int restore_main(const RestoreOptions& options) {
         if (fcntl(fd, F_GETFD) < 0) open("/dev/null", O_RDWR);
     auto opened = SaveReader::open(options.file);
     if (!opened) return refuse(opened.error());
-    std::optional reader(std::move(*opened));
+    auto reader = std::make_unique<SaveReader>(std::move(*opened));
     if (options.is_info) {
         TransferMeter meter;
         meter.begin("it is checked", reader->page_bytes());
@@ -196,7 +198,7 @@ int restore_main(const RestoreOptions& options) {
         if (!checked) return refuse(checked.error());
         return fmt::print("{}", options.json ? save_info_json(*reader) : save_info_text(*reader)), 0;
     }
-    auto status = restore_job(reader, options);
+    auto status = restore_job(std::move(reader), options);
     return status ? end_as(*status) : refuse(status.error());
 }
 

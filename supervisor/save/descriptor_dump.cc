@@ -2,7 +2,9 @@
 
 #include <fcntl.h>
 #include <linux/kcmp.h>
+#include <linux/magic.h>
 #include <poll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
@@ -13,6 +15,7 @@
 #include "loader/dump/held_files.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/stderr.h"
 #include "supervisor/save/kernel_objects.h"
 #include "supervisor/save/process_census.h"
 
@@ -142,9 +145,16 @@ private:
         auto pid = is_of_proc ? static_cast<pid_t>(std::strtol(
                                     file.link.c_str() + file.link.find('c') + 1 + (file.link != "/proc"), nullptr, 10))
                               : 0;
-        if (is_of_proc ? pid && !is_member(pid) : !file.has_its_name() || !file.may_be_opened_again())
+        // The thread may have ended.
+        bool is_there = access(fmt::format("/proc/{}/root{}", file.home_pid, file.link).c_str(), F_OK) == 0;
+        if (is_of_proc ? !is_there || (pid && !is_member(pid)) : !file.has_its_name() || !file.may_be_opened_again())
             return fail(fmt::format("{}, which could not be opened again", printable(file.link)));
         bool is_listed = S_ISDIR(file.facts.st_mode) && file.saved.offset && !is_of_proc;
+        // Its offsets there count the entries that it had when it was opened.
+        if (struct statfs system{};
+            is_listed && fstatfs(file.copy.get(), &system) == 0 && system.f_type == OVERLAYFS_SUPER_MAGIC)
+            return fail(
+                fmt::format("{}, a directory of an overlay that is being listed; try again", printable(file.link)));
         return add(SavedPath{RawText(file.link), is_listed ? file.facts.st_ino : 0});
     }
 
@@ -154,7 +164,8 @@ private:
             fstatfs(file.copy.get(), &system) == 0 && (system.f_type == kQueueMagic || system.f_type == kSecretMagic))
             return fail(system.f_type == kQueueMagic ? "a POSIX message queue" : "secret memory");
         // NFS renames an open file instead of deleting it.
-        bool is_unnamed = file.facts.st_nlink == 0 || file.link.contains("/.nfs") || is_monitoring_file(file.link);
+        bool is_unnamed = file.facts.st_nlink == 0 || file.link.substr(file.link.rfind('/') + 1).starts_with(".nfs0") ||
+                          is_monitoring_file(file.link);
         auto other = is_unnamed && file.writes() ? outside_.holder_of(file.link, file.facts.st_ino) : std::nullopt;
         if (!is_unnamed && !file.may_be_opened_again())
             return file.leads_out = fmt::format("{}, which this user could not open again", printable(file.link)), 0;
@@ -248,6 +259,12 @@ private:
             job_.terminal_modes = {modes.c_iflag, modes.c_oflag, modes.c_cflag, modes.c_lflag};
             std::ranges::copy(modes.c_cc, job_.terminal_keys.begin());
         }
+        if (int unread = 0; *number == STDIN_FILENO && !file.is_terminal() &&
+                            ioctl(file.copy.get(), FIONREAD, &unread) == 0 && unread &&
+                            !std::exchange(has_warned_, true))
+            print_to_stderr(
+                "omxsup: warning: the job's standard input is a pipe from outside with unread data, which is not "
+                "saved; the restored job reads on from the input of `omxsup restore`\n");
         descriptor.file = static_cast<uint32_t>(job_.files.size());
         job_.files.push_back({.object = add(SavedStream{*number}), .flags = file.saved.flags});
         return {};
@@ -296,6 +313,7 @@ private:
     std::map<FileId, uint32_t> objects_;  // Of pipes and sockets.
     std::vector<StandardStreams> standard_streams_;
     std::map<uint8_t, FileId> streams_;
+    bool has_warned_ = false;
 };
 
 }  // namespace

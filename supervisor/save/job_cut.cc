@@ -100,11 +100,20 @@ Status JobCut::ask_all(JobRequest step) {
     return answered;
 }
 
-std::vector<TreeMember> JobCut::survey() {
+pid_t JobCut::survey() {
     std::vector<HomePid> seeds{root_};
     std::set<pid_t> supervisors;
+    pid_t silent = 0;
     for (const auto& job : running_jobs(loop_, JobRequest::identify)) {
-        if (job.identity.id != job_.id) continue;
+        // One that was too slow to answer has told neither its job nor its untraced processes.
+        auto slow = std::ranges::find_if(job.supervisors, [&](const JobListing& each) {
+            return each.silent && (job.identity.id == job_.id || links_.contains(each.supervisor));
+        });
+        if (slow != job.supervisors.end())
+            silent = slow->supervisor;
+        else if (job.identity.id != job_.id)
+            continue;
+
         for (const auto& [pid, row] : job.processes) seeds.push_back(pid);
         for (const auto& listing : job.supervisors) {
             supervisors.insert(listing.supervisor);
@@ -116,7 +125,8 @@ std::vector<TreeMember> JobCut::survey() {
     for (const auto& supervisor : own_supervisors_) supervisors.insert(supervisor.pid.value);
     supervisors.erase(0);
     for (auto supervisor : supervisors) std::ignore = connect(supervisor);
-    return find_tree(seeds, supervisors);
+    tree_ = find_tree(seeds, supervisors);
+    return silent;
 }
 
 Status JobCut::supervise_untraced(const std::vector<TreeMember>& tree) {
@@ -141,7 +151,7 @@ Status JobCut::freeze() {
     meter_.begin("the job comes home and stops");
     double deadline = monotonic_seconds() + kFreezePatienceS;
     for (size_t most_held = 0;;) {
-        tree_ = survey();
+        auto silent = survey();
         if (tree_.empty()) return fail("it has ended");
         const TreeMember* loose = nullptr;
         for (const auto& member : tree_) {
@@ -153,8 +163,9 @@ Status JobCut::freeze() {
             // The parent of a zombie gets its signal only when the tracer has waited.
             if (member.is_zombie ? member.tracer.value != 0 : !held_.contains(member.pid)) loose = &member;
         }
-        if (!loose) return {};
-        if (monotonic_seconds() > deadline) return refusal_about(loose->pid.value, "it does not stop");
+        if (!loose && !silent) return {};
+        if (monotonic_seconds() > deadline)
+            return loose ? refusal_about(loose->pid.value, "it does not stop") : fail(why_silent(silent));
         OMX_TRY(ask_all(JobRequest::gather));
         OMX_TRY(supervise_untraced(tree_));
         OMX_TRY(ask_all(JobRequest::freeze));

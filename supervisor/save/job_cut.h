@@ -37,7 +37,8 @@ public:
 private:
     Status ask_all(JobRequest);
     Status await_answer(pid_t supervisor, Link&);
-    std::vector<TreeMember> survey();
+    // Finds the tree. Returns a supervisor without whose answer it may be incomplete, or 0.
+    pid_t survey();
     Status connect(pid_t supervisor);
     Status supervise_untraced(const std::vector<TreeMember>&);
 

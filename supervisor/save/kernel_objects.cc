@@ -97,6 +97,7 @@ Result<UnixSocket> inspect_socket(int fd, uint64_t inode) {
     } request{{sizeof request, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0},
               {AF_UNIX, 0, 0, ~0U, static_cast<uint32_t>(inode), UDIAG_SHOW_PEER | UDIAG_SHOW_RQLEN, {~0U, ~0U}}};
     UniqueFd kernel(socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
+    if (!kernel) return fail_errno("a Unix socket that cannot be inspected");
     Bytes answer(4096);
     auto got =
         send(kernel.get(), &request, sizeof request, 0) > 0 ? recv(kernel.get(), answer.data(), answer.size(), 0) : -1;
@@ -140,6 +141,8 @@ Result<SavedListener> read_listener(int fd, const UnixSocket& socket) {
     std::string_view name(std::data(address.sun_path),
                           std::min(size - sizeof address.sun_family, sizeof address.sun_path));
     if (!name.starts_with('/') && !name.starts_with('\0')) return fail("a socket that listens at a relative path");
+    if (name.starts_with('/') && access(std::string(name).c_str(), F_OK) < 0)
+        return fail("a socket whose name has been removed");
     return SavedListener{socket.type, socket.backlog, RawText(name)};
 }
 

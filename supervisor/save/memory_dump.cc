@@ -1,12 +1,15 @@
 #include "supervisor/save/memory_dump.h"
 
+#include <dirent.h>
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 
 #include <algorithm>
+#include <filesystem>
 #include <set>
 
+#include "loader/dump/guest_capture.h"
 #include "loader/dump/handler_frames.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/image/image_check.h"
@@ -33,6 +36,21 @@ std::string why_not_saved(const MapsEntry& mapping, bool includes_secrets) {
     return is_hidden && path.empty() ? fmt::format("is non-dumpable{}", kRemedy) : "";
 }
 
+// A file may have been mapped under a temporary name, as sem_open does. Only its directory and the job's other
+// mappings can tell its present one.
+std::string other_name_of(const MapsEntry& mapping, OutsideHolders& outside) {
+    auto directory = std::filesystem::path(mapping.path).parent_path();
+    if (auto name = outside.name_within_job(mapping)) return *name;
+    std::unique_ptr<DIR, int (*)(DIR*)> listing(opendir(directory.c_str()), closedir);
+    while (const auto* entry = listing ? readdir(listing.get()) : nullptr) {
+        if (entry->d_ino != mapping.inode || entry->d_type == DT_DIR) continue;
+        auto path = (directory / std::data(entry->d_name)).string();
+        UniqueFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW));
+        if (file && is_mapped_there(file.get(), mapping)) return path;
+    }
+    return mapping.path;
+}
+
 }  // namespace
 
 void MemoryDump::add_region(Region region, RegionKind kind, std::optional<uint32_t> object, bool is_read_whole) {
@@ -50,7 +68,7 @@ void MemoryDump::add_region(Region region, RegionKind kind, std::optional<uint32
     image_.regions.push_back(region);
 }
 
-Status MemoryDump::add(const MapsEntry& mapping, Region region, HomeTid tid, bool is_code, FileContents& files,
+Status MemoryDump::add(MapsEntry mapping, Region region, HomeTid tid, bool is_code, FileContents& files,
                        OutsideHolders& outside) {
     if (!mapping.shared && (mapping.inode == 0 || mapping.path == "/dev/zero"))
         return add_region(region, mapping.path == "[stack]" ? RegionKind::stack : RegionKind::anonymous), Status();
@@ -59,6 +77,10 @@ Status MemoryDump::add(const MapsEntry& mapping, Region region, HomeTid tid, boo
     if (mapping.shared && is_monitoring_file(mapping.path) && !(mapping.traits & trait::never_written))
         return add_region(region, RegionKind::shared_anonymous, files.add_shared_memory(tid, mapping, holes_)),
                Status();
+    if (mapping.shared && mapping.path.ends_with(" (deleted)") && !is_shared_anonymous(mapping))
+        mapping.path = other_name_of(mapping, outside);
+    if (auto other = is_semaphore_file(mapping.path) ? outside.mapper_of(mapping) : std::nullopt)
+        return fail(fmt::format("is shared with process {}, which is outside the job", other->value));
     UniqueFd place(open(mapping.path.c_str(), O_PATH | O_CLOEXEC));
     struct stat facts{};
     if (place && fstat(place.get(), &facts) == 0 && !S_ISREG(facts.st_mode)) return fail("belongs to a device");

@@ -14,7 +14,7 @@ public:
     Status write(SavedProcess&, SaveWriter&, TransferMeter&) const;
 
 private:
-    Status add(const MapsEntry&, Region, HomeTid, bool is_code, FileContents&, OutsideHolders&);
+    Status add(MapsEntry, Region, HomeTid, bool is_code, FileContents&, OutsideHolders&);
     void add_region(Region, RegionKind, std::optional<uint32_t> object = {}, bool is_read_whole = false);
 
     Image image_;

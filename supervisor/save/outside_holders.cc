@@ -10,7 +10,11 @@ namespace omx {
 
 OutsideHolders::OutsideHolders(const std::vector<SavedProcess>& members) {
     std::set<pid_t> inside{getpid()};
-    for (const auto& process : members) inside.insert(process.home_pid);
+    for (const auto& process : members) {
+        inside.insert(process.home_pid);
+        for (const auto& each : maps_of(HomeTid(process.home_pid)))
+            if (each.shared && !each.path.ends_with(" (deleted)")) names_[each.id()] = each.path;
+    }
     for (auto pid : all_processes()) {
         if (inside.contains(pid.value) || TaskStatus(pid).name().starts_with("omxsup")) continue;
         processes_.push_back(pid);
@@ -26,6 +30,10 @@ std::optional<HomePid> OutsideHolders::holder_of(const std::string& link, uint64
         if (cached_stat(fmt::format("/proc/{}/fd/{}", pid.value, number), facts) && facts.st_ino == inode) return pid;
     }
     return std::nullopt;
+}
+
+std::optional<std::string> OutsideHolders::name_within_job(const MapsEntry& mapping) const {
+    return names_.contains(mapping.id()) ? std::optional(names_.at(mapping.id())) : std::nullopt;
 }
 
 std::optional<HomePid> OutsideHolders::mapper_of(const MapsEntry& mapping) {

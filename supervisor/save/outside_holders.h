@@ -15,9 +15,12 @@ public:
     // `link` is what /proc calls the file.
     [[nodiscard]] std::optional<HomePid> holder_of(const std::string& link, uint64_t inode) const;
     std::optional<HomePid> mapper_of(const MapsEntry&);
+    // Under which a process of the job has mapped the same file shared, if that name is still there.
+    [[nodiscard]] std::optional<std::string> name_within_job(const MapsEntry&) const;
 
 private:
     std::vector<HomePid> processes_;
+    std::map<FileId, std::string> names_;
     std::multimap<std::string, std::pair<HomePid, int>> descriptors_;
     std::optional<std::map<FileId, HomePid>> mappings_;
 };

@@ -93,8 +93,10 @@ std::vector<TreeMember> find_tree(const std::vector<HomePid>& seeds, const std::
     std::erase_if(tops, [&](HomePid pid) { return !members.contains(pid) || members[pid].is_zombie; });
     std::set<HomePid> is_top(tops.begin(), tops.end()), seen;
     auto has_top_above = [&](HomePid pid) {
-        for (size_t depth = 0; parents.contains(pid) && depth < parents.size(); depth++)
-            if (is_top.contains(pid = parents[pid])) return true;
+        for (size_t depth = 0; parents.contains(pid) && depth < parents.size(); depth++) {
+            pid = parents[pid];
+            if (is_top.contains(pid)) return true;
+        }
         return false;
     };
     std::erase_if(tops, has_top_above);

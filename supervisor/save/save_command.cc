@@ -24,11 +24,20 @@
 namespace omx {
 namespace {
 
+constexpr std::chrono::seconds kSignallingTakes{2}, kAnswerPatience{20};
+
 // A command that is seized before its own supervisor has done so would lose that one.
 std::vector<RunningJob> jobs_once_started(Loop& loop, const std::string& word) {
+    auto deadline = std::chrono::steady_clock::now() + kAnswerPatience;
     for (;; std::this_thread::sleep_for(std::chrono::milliseconds(10))) {
         auto running = running_jobs(loop, JobRequest::identify);
         auto named = jobs_named(running, word);
+        // A supervisor that is too slow for a listing has not told its job's id and name.
+        bool is_pid = word.find_first_not_of("0123456789") == std::string::npos;
+        bool is_untold = named.empty() ? !is_pid && !std::ranges::all_of(running, &RunningJob::is_answering)
+                                       : !named.front()->is_answering();
+        if (is_untold && std::chrono::steady_clock::now() < deadline) continue;
+
         auto has_no_supervisor = [](const RunningJob* job) { return job->supervisors.front().supervisor == 0; };
         if (named.empty() ? !is_new_process(word) : std::ranges::none_of(named, has_no_supervisor)) return running;
     }
@@ -46,6 +55,7 @@ Result<JobIdentity> job_to_save(Loop& loop, const std::string& word) {
                                 fmt::join(ids, " ")));
     if (!named.empty() && named.front()->uid != geteuid())
         return fail("that job is another user's; save it as that user");
+    if (!named.empty() && !named.front()->is_answering()) return fail("a supervisor of that job does not answer");
     if (!named.empty()) return named.front()->identity;
     HomePid pid;
     bool is_number =
@@ -75,16 +85,18 @@ void note_terminal(SavedJob& job) {
 }
 
 // Such a signal counts as sent after the cut, or a job that is saved at a shutdown would end when it is restored.
-void drop_ending_signals(SavedJob& job) {
+bool drop_ending_signals(SavedJob& job) {
     auto is_from_outside = [&](const PendingSignal& each) {
         const auto& info = each.info;
         if (each.tid != HomeTid() || (info.si_signo != SIGTERM && info.si_signo != SIGHUP)) return false;
         return info.si_code == SI_KERNEL ||
                (info.si_code == SI_USER && !std::ranges::count(job.processes, info.si_pid, &SavedProcess::pid));
     };
+    bool has_dropped = false;
     for (auto& process : job.processes)
         if (auto image = Image::decode(process.image); image && std::erase_if(image->pending, is_from_outside))
-            process.image = encode_frame(*image);
+            process.image = encode_frame(*image), has_dropped = true;
+    return has_dropped;
 }
 
 // By a signal that the save does not have.
@@ -140,8 +152,12 @@ Result<SaveOutcome> save_once(Loop& loop, const JobIdentity& identity, const Sav
     job.options.saves_itself &=
         std::filesystem::weakly_canonical(std::filesystem::absolute(options.file, error), error) ==
         std::filesystem::weakly_canonical(cut.own_file(), error);
-    if (is_automatic) drop_ending_signals(job);
+    bool is_signalled = is_automatic && drop_ending_signals(job);
+    auto signalling_ends = std::chrono::steady_clock::now() + kSignallingTakes;
     OMX_TRY(write_frozen(cut, job, files, terms, **writer, meter));
+    // A shutdown may reach a worker first. If that died now, the last save would be one of a broken job.
+    while (is_signalled && !is_told_to_end(job) && std::chrono::steady_clock::now() < signalling_ends)
+        std::this_thread::sleep_for(std::chrono::milliseconds(10));
     OMX_TRY(cut.check_frozen());
     // Its handlers might remove files that the save needs.
     bool ends_job = options.ends_job || (is_automatic && is_told_to_end(job));
@@ -194,9 +210,8 @@ int saver_main() {
     auto report = take_spawn_descriptor(0);
     auto loop = Loop::make(LoopKind::epoll);
     if (!order || !loop) return 1;
-    auto job = job_to_save(**loop, order->job);
-    SaveOptions options{order->job, order->file.text(), false, order->includes_secrets};
-    auto outcome = job ? save_job(**loop, *job, options, true) : std::unexpected(job.error());
+    SaveOptions options{order->job.id, order->file.text(), false, order->includes_secrets};
+    auto outcome = save_job(**loop, order->job, options, true);
     return write_text(report.get(), outcome ? kSaveSucceeded : outcome.error().what, "") && outcome ? 0 : 1;
 }
 

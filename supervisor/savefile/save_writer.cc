@@ -29,6 +29,11 @@ Status check_save_target(const std::string& path) {
     if (access(real.parent_path().c_str(), W_OK | X_OK) < 0) return fail_errno("its directory");
     if (stat(real.c_str(), &facts) < 0) return errno == ENOENT ? Status() : fail(std::strerror(errno));
     if (!S_ISREG(facts.st_mode)) return fail("it is not a regular file");
+    if (!(facts.st_mode & S_IWUSR)) return fail("it is read-only");
+    for (int fd : {STDOUT_FILENO, STDERR_FILENO})
+        if (struct stat output{};
+            fstat(fd, &output) == 0 && output.st_dev == facts.st_dev && output.st_ino == facts.st_ino)
+            return fail("it is the command's own output");
     UniqueFd file(::open(real.c_str(), O_RDONLY | O_CLOEXEC));
     std::string magic(SaveHeader::kMagic.size(), ' ');
     std::ignore = read_fully(file.get(), std::as_writable_bytes(std::span(magic)), 0);

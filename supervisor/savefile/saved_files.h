@@ -51,6 +51,9 @@ struct SavedDataFile {
     OMX_FIELDS(path, stamp, digest, is_output, has_copy, mode, copy)
 };
 
+// A named semaphore that only the job uses is a part of its memory, so a restore always puts it back.
+inline bool is_semaphore_file(std::string_view path) { return path.starts_with("/dev/shm/sem."); }
+
 // The mapped parts of a program, a library or another installed file, which an update may replace.
 struct SavedLibrary {
     RawText path;

@@ -7,9 +7,18 @@
 namespace omx {
 namespace {
 
+// The stand-in cannot be born into another session than that of `omxsup restore`, and may have to lead a group.
+pid_t outer_session_of(const SavedJob& job) {
+    for (const auto& process : job.processes)
+        if (job.root && !job.outer_session && process.group == job.processes.front().parent &&
+            process.session != process.group)
+            return process.session;
+    return job.outer_session;
+}
+
 class TreePlanner {
 public:
-    explicit TreePlanner(const SavedJob& job) : job_(job) {
+    explicit TreePlanner(const SavedJob& job) : job_(job), outer_session_(outer_session_of(job)) {
         for (const auto& process : job.processes) {
             if (processes_.contains(process.parent)) children_.emplace(process.parent, &process);
             processes_[process.pid] = &process;
@@ -29,15 +38,18 @@ public:
     Result<TreePlan> make() {
         pid_t parent = job_.root ? job_.processes.front().parent : 0;
         plan_.stand_in = parent > 1 && !processes_.contains(parent) ? parent : free_id();
-        plan_.stand_in_leads_session = plan_.stand_in != job_.outer_session &&
+        plan_.stand_in_leads_session = plan_.stand_in != outer_session_ &&
                                        std::ranges::count(job_.processes, plan_.stand_in, &SavedProcess::session);
         plan_.seed = free_id();
-        session_of_[plan_.stand_in] = plan_.stand_in_leads_session ? plan_.stand_in : job_.outer_session;
+        session_of_[plan_.stand_in] = plan_.stand_in_leads_session ? plan_.stand_in : outer_session_;
         session_of_[plan_.seed] = session_of_[plan_.stand_in];
         makers_[session_of_[plan_.seed]] = plan_.seed;
         for (const auto& process : job_.processes)
             if (!session_of_.contains(process.pid)) OMX_TRY(add_family(process));
         add_groups();
+        for (const auto& process : job_.processes)
+            if (process.group && session_of_.at(process.group) != session_of_.at(process.pid))
+                return fail(fmt::format("process {} cannot be put into its process group again", process.home_pid));
         plan_.highest_id = *used_.rbegin();
         return plan_;
     }
@@ -46,7 +58,7 @@ private:
     using enum TreeStep::Kind;
 
     [[nodiscard]] bool leads_session(const SavedProcess& process) const {
-        return process.session == process.pid && process.session != job_.outer_session;
+        return process.session == process.pid && process.session != outer_session_;
     }
     [[nodiscard]] bool may_fork(pid_t actor, const SavedProcess& child) const {
         return !born_in_.contains(child.pid) || born_in_.at(child.pid) == session_of_.at(actor);
@@ -101,7 +113,7 @@ private:
             pid_t group = process.group;
             if (!groups.insert(group).second) continue;
             if (!session_of_.contains(group)) add(fork, process.pid, group);
-            if (session_of_.at(group) == group && group != job_.outer_session) continue;
+            if (session_of_.at(group) == group && group != outer_session_) continue;
             group == plan_.stand_in ? void(plan_.stand_in_leads_group = true) : void(add(join_group, group, group));
         }
         // A process that has founded a group leaves it last.
@@ -112,6 +124,7 @@ private:
     }
 
     const SavedJob& job_;
+    pid_t outer_session_;
     TreePlan plan_;
     std::map<pid_t, const SavedProcess*> processes_;
     std::multimap<pid_t, const SavedProcess*> children_;

@@ -85,10 +85,11 @@ def case_a_shutdown_saves_a_job(ctx):
         supervisors = list(set(map(supervisor_of, pids)))
         ctx.expect(len(supervisors) == 2 and not saves.file.exists(), f"the supervisors are {supervisors}")
         everyone = supervisors + pids if supervisors_come_first else pids + supervisors
-        # systemd stops all processes, signals them, and lets them go on.
-        for number in signal.SIGSTOP, signal.SIGTERM, signal.SIGCONT:
+                # They are stopped meanwhile, so that none has ended before all have their signals.
+        for number in signal.SIGSTOP, signal.SIGTERM, signal.SIGHUP, signal.SIGCONT:
             for pid in everyone:
                 os.kill(pid, number)
+
         is_ended(saves, job, -signal.SIGKILL, err=QUIET)
         ctx.expect(not (saves.work / "cleaned").exists(), "the job's handler has run")
         expect_restored(saves, "[os.kill(pid, signal.SIGUSR1) or os.wait()[1] for pid in children]", [10, 10])
@@ -110,6 +111,35 @@ def case_a_signal_to_a_child_or_a_supervisor_saves_a_job_and_has_its_effect(ctx)
     saves.finish(job, err="")
     ctx.complaints += ctx.stage.leftover_processes()
     expect_restored(saves, "word", "second")
+
+
+def case_a_shutdown_that_reaches_a_worker_first_saves_it_alive(ctx):
+    saves = Saves(ctx)
+    job = saves.answerer("child = os.fork() or signal.pause()", "--home", "--save-to", saves.file)
+    os.kill(int(saves.ask(job, "child")), signal.SIGTERM)
+    await_value(lambda: processes.is_stopped(job.pid), bool, "the job to be frozen")
+    job.terminate()
+    is_ended(saves, job, -signal.SIGKILL, err=QUIET)
+    expect_restored(saves, "os.kill(child, signal.SIGUSR1) or os.wait()[1]", signal.SIGUSR1.value)
+
+
+def case_a_job_that_handles_an_interrupt_keeps_its_last_save(ctx):
+    saves = Saves(ctx)
+    job = saving_job(saves, CLEANS_UP + "seen = []; signal.signal(signal.SIGINT, lambda *_: seen.append(1))", OFTEN)
+    await_next_save(saves)
+    job.send_signal(signal.SIGINT)
+    ctx.expect("is not saved to" in (said := saves.error_line_of(job)), f"after ^C it says {said!r}")
+    saves.answers(job, "seen", [1])
+    job.terminate()
+    is_ended(saves, job, 3)
+    expect_restored(saves, "seen", [])
+
+
+def case_periodic_saves_let_a_long_time_out_expire(ctx):
+    saves = Saves(ctx)
+    job = saves.answerer("", "--home", "--save-to", saves.file, OFTEN)
+    saves.answers(job, "signal.sigtimedwait([signal.SIGUSR1], 3)", None)
+    saves.finish(job)
 
 
 def case_a_job_that_is_ended_on_purpose_is_not_saved(ctx):

@@ -184,6 +184,7 @@ TEST_CASE("tree plan: each process gets its group and session") {
     SUBCASE("in the group and session of its parent") {
         add(100, 50, 50, 50), add(101, 100, 50, 50), add(102, 1, 50, 50);
     }
+
     SUBCASE("in those of an earlier ancestor") { add(100, 50, 40, 30), add(101, 100, 101, 101), add(102, 1, 101, 101); }
     SUBCASE("a leader with a child from before its setsid") {
         add(100, 50, 100, 100), add(101, 100, 40, 30), add(102, 100, 100, 100);
@@ -193,6 +194,13 @@ TEST_CASE("tree plan: each process gets its group and session") {
     }
     auto ids = groups_and_sessions(job);
     for (const auto& process : job.processes) CHECK(ids.at(process.pid) == std::pair(process.group, process.session));
+}
+
+TEST_CASE("tree plan: a parent that leads the group but not the session has the job in its own session") {
+    SavedJob job{.root = 100, .processes = {saved_process(100, 50, 50, 30)}};
+    auto ids = groups_and_sessions(job);
+    CHECK(ids.at(100) == ids.at(50));
+    CHECK(ids.at(100).first == 50);
 }
 
 TEST_CASE("tree plan: an orphan that a process of another session has adopted is refused") {
