@@ -30,9 +30,11 @@ await() {
     done
 }
 
+# shellcheck disable=SC2317 # `await` calls it.
 all_have_joined() { [ "$(omxsup nodes --json | grep -c '"name"')" -ge ${#hosts[@]} ]; }
 
 # Runs on each other node. The token comes on standard input, since other users can read a command line.
+# shellcheck disable=SC2317
 serve() {
     local token
     read -r token

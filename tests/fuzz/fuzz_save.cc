@@ -41,7 +41,7 @@ bool use(SaveReader& reader) {
 
 }  // namespace
 
-int main(int argc, char** argv) {
+int main(int argc, char** argv) try {
     fuzz::Session session(argc, argv);
     Bytes page(kPage, std::byte{1});
     auto job = small_saved_job();
@@ -63,4 +63,6 @@ int main(int argc, char** argv) {
     }
     std::printf("%zu rounds, %zu inputs accepted\n", rounds, accepted);
     return accepted ? 0 : 1;
+} catch (const std::exception& error) {
+    return std::printf("%s\n", error.what()), 1;
 }

@@ -44,7 +44,7 @@ def case_streams_that_a_shell_has_put_aside_keep_their_places(ctx):
     saves = Saves(ctx)
     for redirection in ">log 2>errors", "2>errors >log", "2>&1", ">&2":
         script = f"pause() {{ : 3>waiting; read; }}; pause {redirection}; echo OUT; echo ERR >&2"
-        job = saves.start("run", "--home", "--", "bash", "-c", script)
+        job = saves.start("run", "--home", "--name", "shell", "--", "bash", "-c", script)
         await_value((saves.work / "waiting").exists, bool, "the shell to wait")
         (saves.work / "waiting").unlink()
         saves.save_and_end(job)
