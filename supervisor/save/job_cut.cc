@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "loader/os/memory_left.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/security/hex.h"
@@ -43,6 +44,23 @@ Result<std::vector<HeldProcess>> seize_untraced(const std::vector<HomePid>& pids
     }
     if (all.empty()) return fail(kChangesSupervisor);
     return all;
+}
+
+// Its deputy still has the pages that it shares with other forks.
+uint64_t bytes_away(const PlacedFrame& placed) {
+    if (placed.place == "home") return 0;
+    return placed.resident_bytes -
+           std::min(placed.resident_bytes, TaskStatus(placed.pid).number("RssAnon").value_or(0) << 10);
+}
+
+// Each return checks only its own size, so together they could bring the OOM killer.
+Status check_room_at_home(HomePid member, uint64_t bytes) {
+    auto home = memory_status(member);
+    auto left = home.available + home.free_swap;
+    auto room = left - std::min(left, std::max<uint64_t>(home.total / 16, 32 << 20));
+    if (bytes <= room) return {};
+    return fail(
+        fmt::format("its guests have {} MiB of memory, and home has room for only {} MiB", bytes >> 20, room >> 20));
 }
 
 }  // namespace
@@ -100,21 +118,21 @@ Status JobCut::ask_all(JobRequest step) {
     return answered;
 }
 
-pid_t JobCut::survey() {
+JobCut::Survey JobCut::survey() {
     std::vector<HomePid> seeds{root_};
     std::set<pid_t> supervisors;
-    pid_t silent = 0;
+    Survey found;
     for (const auto& job : running_jobs(loop_, JobRequest::identify)) {
         // One that was too slow to answer has told neither its job nor its untraced processes.
         auto slow = std::ranges::find_if(job.supervisors, [&](const JobListing& each) {
             return each.silent && (job.identity.id == job_.id || links_.contains(each.supervisor));
         });
         if (slow != job.supervisors.end())
-            silent = slow->supervisor;
+            found.silent = slow->supervisor;
         else if (job.identity.id != job_.id)
             continue;
 
-        for (const auto& [pid, row] : job.processes) seeds.push_back(pid);
+        for (const auto& [pid, row] : job.processes) seeds.push_back(pid), found.bytes_away += bytes_away(row.placed);
         for (const auto& listing : job.supervisors) {
             supervisors.insert(listing.supervisor);
             const auto& tally = listing.job.tally;
@@ -126,7 +144,7 @@ pid_t JobCut::survey() {
     supervisors.erase(0);
     for (auto supervisor : supervisors) std::ignore = connect(supervisor);
     tree_ = find_tree(seeds, supervisors);
-    return silent;
+    return found;
 }
 
 Status JobCut::supervise_untraced(const std::vector<TreeMember>& tree) {
@@ -150,8 +168,9 @@ Status JobCut::freeze() {
     root_ = command && command->age_ms() + 1000 >= job_.age_ms() ? root_of(job_.pid) : HomePid();
     meter_.begin("the job comes home and stops");
     double deadline = monotonic_seconds() + kFreezePatienceS;
+    bool has_room = false;
     for (size_t most_held = 0;;) {
-        auto silent = survey();
+        auto [silent, away] = survey();
         if (tree_.empty()) return fail("it has ended");
         const TreeMember* loose = nullptr;
         for (const auto& member : tree_) {
@@ -166,6 +185,9 @@ Status JobCut::freeze() {
         if (!loose && !silent) return {};
         if (monotonic_seconds() > deadline)
             return loose ? refusal_about(loose->pid.value, "it does not stop") : fail(why_silent(silent));
+        OMX_TRY(meter_.add(0));
+        if (silent && !has_room) continue;
+        if (!std::exchange(has_room, true)) OMX_TRY(check_room_at_home(tree_.front().pid, away));
         OMX_TRY(ask_all(JobRequest::gather));
         OMX_TRY(supervise_untraced(tree_));
         OMX_TRY(ask_all(JobRequest::freeze));

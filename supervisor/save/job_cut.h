@@ -37,8 +37,12 @@ public:
 private:
     Status ask_all(JobRequest);
     Status await_answer(pid_t supervisor, Link&);
-    // Finds the tree. Returns a supervisor without whose answer it may be incomplete, or 0.
-    pid_t survey();
+    struct Survey {
+        pid_t silent = 0;  // A supervisor without whose answer it may be incomplete.
+        uint64_t bytes_away = 0;
+    };
+    // Finds the tree.
+    Survey survey();
     Status connect(pid_t supervisor);
     Status supervise_untraced(const std::vector<TreeMember>&);
 

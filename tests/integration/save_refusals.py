@@ -9,12 +9,14 @@ import socket
 import struct
 import subprocess
 
+import holders
 from context import wait_until
 from denials import need_landlock
 from harness import isolation
 from interface import FAILURE
 from policy_rules import rule
 from saving import QUIET, Saves
+from ushering import tight_home
 
 # Each expression gives a descriptor, which the job can close again.
 DESCRIPTORS = {
@@ -302,3 +304,17 @@ def case_a_save_of_version_1_is_restored(ctx):
     job = saves.restore(stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     out, _ = job.communicate(b"hello\n", ctx.stage.timeout_s)
     ctx.expect((job.returncode, out) == (7, b"hello\nfrom the pipe\n"), f"it gave {job.returncode} and {out}")
+
+
+def case_a_job_that_does_not_fit_at_home_is_refused_and_runs_on(ctx):
+    saves = Saves(ctx)
+    with tight_home(ctx, 400, first=(), second=()) as site:
+        grow = f"(echo grow 200 200; read line <&3) | {' '.join(holders.command(ctx))}; echo status $?"
+        job = site.cluster.start(ctx.stage.omxsup, "run", "--memory=220M", "--", "bash", "-c",
+                                 f"exec 3<&0; for i in 1 2 3 4; do ({grow}) & done; wait")
+        for _ in range(4):
+            saves.says(job, "grow")
+        saves.ends(site.cluster.start(ctx.stage.omxsup, "save", "--exit", job.pid, saves.file), FAILURE,
+                   err=r"is not saved: its guests have \d+ MiB of memory, and home has room for only")
+        lines = saves.ends(job, 0, given=b"")[0].encode().splitlines(keepends=True)
+        ctx.expect(sorted(lines) == sorted([holders.last_line(200), b"status 0\n"] * 4), f"{lines}\n{site.home.log()}")

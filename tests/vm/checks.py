@@ -9,6 +9,8 @@ from machines import await_value, expect
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 OLD = "/opt/old/omxsup"
+LAST_RELEASE = "020cd07"
+RELEASE_WITH_SHARED_KEYS = "ea293a3"
 BOTH = ["vm1", "vm2"]
 # The share of a CPU that an ordinary login gets, once the node has had time to notice it.
 OWNERS_SHARE = """python3 -c '
@@ -158,11 +160,14 @@ def check_the_file_cache_on_nfs(lab):
 def check_keys_of_the_last_release_on_nfs(lab):
     mount_shared_homes(lab)
     user = lab.account("/homes")
-    lab.here.put(lab.release(), OLD)
+    lab.here.put(lab.release(LAST_RELEASE), OLD)
     lab.cluster(user, OLD)
     before = names_and_keys(lab, user)
     expect(sorted(before) == BOTH, f"the old release has made {before}")
-    expect(lab.here.run(user, "omxsup cluster upgrade").count("is upgraded") == 2, "a node is not upgraded")
+    # On the shared home, the link to vm2's copy of the old release comes first in vm1's PATH too.
+    expect((said := lab.here.run(user, "/usr/bin/omxsup cluster upgrade")).count("is upgraded") == 2, said)
+    said = lab.here.run(user, "omxsup --version; /usr/bin/omxsup --version")
+    expect(len(set(said.splitlines())) == 1, f"the command is still the old one:\n{said}")
     after = names_and_keys(lab, user)
     expect(after == before, f"{before} has become {after}")
     lab.await_nodes(user, BOTH)
@@ -172,11 +177,8 @@ def check_keys_of_the_last_release_on_nfs(lab):
 def check_one_key_for_all_machines_on_nfs(lab):
     mount_shared_homes(lab)
     user = lab.account("/homes")
-    lab.here.put(lab.release(), OLD)
-    # Release 0.2.0 bound neither the key nor the unit to a machine, and an upgrade leaves the key so.
-    lab.here.run(user, f"{OLD} cluster init; rm .config/omxsup/machine; "
-                       "sed -i /^ConditionHost=/d .config/systemd/user/omxsup-cluster.service")
-    lab.there.run(user, "systemctl --user start omxsup-cluster")
+    lab.here.put(lab.release(RELEASE_WITH_SHARED_KEYS), OLD)
+    lab.cluster(user, OLD)
     before = names_and_keys(lab, user)
     expect(list(before) == ["vm1"], f"the machines do not share a key: {before}")
     lab.here.run(user, "omxsup cluster upgrade; omxsup cluster add vm2")
@@ -190,7 +192,7 @@ def check_one_key_for_all_machines_on_nfs(lab):
 
 def check_an_upgrade_loses_no_process(lab):
     user = lab.account()
-    lab.here.put(lab.release(), OLD)
+    lab.here.put(lab.release(LAST_RELEASE), OLD)
     lab.here.run(user, f"{OLD} cluster init --name head; {OLD} cluster add vm2")
     jobs = [Job(lab.here, user, f"--allow-richer-cpus {options}", OLD) for options in ("--on vm2", "", "", "")]
     jobs[0].await_place("vm2")
@@ -202,7 +204,7 @@ def check_an_upgrade_loses_no_process(lab):
     expect(lab.here.run(user, "omxsup cluster upgrade").count("up to date") == 2, "a second upgrade restarts nodes")
     versions = {machine.run(user, "omxsup --version") for machine in lab.machines}
     expect(len(versions) == 1, f"the machines' commands differ: {versions}")
-    jobs[0].move_to("vm2")
+    await_value(lambda: [job.place() for job in jobs[1:]], lambda places: "vm2" in places, "a guest of the new node")
     for job in jobs:
         job.finish()
         expect("checkpoint" not in job.read("messages"), f"a process has been lost: {job.read('messages')}")
@@ -210,7 +212,7 @@ def check_an_upgrade_loses_no_process(lab):
 
 def check_jobs_and_nodes_of_different_releases(lab):
     user = lab.account()
-    lab.here.put(lab.release(), OLD)
+    lab.here.put(lab.release(LAST_RELEASE), OLD)
     lab.cluster(user, OLD)
 
     def travel(omxsup):
