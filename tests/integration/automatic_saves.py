@@ -85,7 +85,7 @@ def case_a_shutdown_saves_a_job(ctx):
         supervisors = list(set(map(supervisor_of, pids)))
         ctx.expect(len(supervisors) == 2 and not saves.file.exists(), f"the supervisors are {supervisors}")
         everyone = supervisors + pids if supervisors_come_first else pids + supervisors
-                # They are stopped meanwhile, so that none has ended before all have their signals.
+        # They are stopped meanwhile, so that none has ended before all have their signals.
         for number in signal.SIGSTOP, signal.SIGTERM, signal.SIGHUP, signal.SIGCONT:
             for pid in everyone:
                 os.kill(pid, number)
