@@ -54,6 +54,14 @@ struct HeldFile {
     }
 };
 
+// A shell keeps a stream there while a command redirects it. In another program it is an ordinary descriptor.
+bool is_put_aside_by_shell(const SavedProcess& process, const SavedDescriptor& descriptor) {
+    constexpr std::array<std::string_view, 8> kShells{"sh", "dash", "bash", "zsh", "ksh", "ksh93", "mksh", "busybox"};
+    auto program = process.program.text();
+    return descriptor.number >= 10 && descriptor.closes_on_exec &&
+           std::ranges::count(kShells, std::string_view(program).substr(program.rfind('/') + 1));
+}
+
 class DescriptorDump {
 public:
     DescriptorDump(SavedJob& job, FileContents& contents, const OutsideHolders& outside)
@@ -133,7 +141,9 @@ private:
     }
 
     Result<uint32_t> anonymous_inode(const HeldFile& file) {
-        auto object = read_anonymous_inode(file.link, file.info);
+        if (auto other = file.link == kEventFdLink ? outside_.sharer_of(file.link, file.copy.get()) : std::nullopt)
+            return fail(fmt::format("an eventfd that process {} outside the job has too", other->value));
+        auto object = read_anonymous_inode(file.copy.get(), file.link, file.info);
         if (!object) return std::unexpected(object.error());
         const auto* process = std::get_if<SavedPidFd>(&*object);
         if (process && !is_member(process->pid)) return fail("a pidfd of a process outside the job");
@@ -229,7 +239,8 @@ private:
     }
 
     // The first process that has the file as a standard stream decides which one it is.
-    std::optional<uint8_t> stream_number(const HeldFile& file, const SavedDescriptor& descriptor) {
+    std::optional<uint8_t> stream_number(const SavedProcess& process, const SavedDescriptor& descriptor,
+                                         const HeldFile& file) {
         for (const auto& standard : standard_streams_) {
             auto is_there = [&](int number) {
                 return number < 3 && standard.at(static_cast<size_t>(number)) == file.id();
@@ -239,16 +250,14 @@ private:
             for (uint8_t number : std::array<uint8_t, 3>{1, 2, 0})
                 if (is_there(number) && (number || !descriptor.number || !file.writes())) return number;
         }
-        if (!is_only_unknown_stream(file)) return std::nullopt;
-        // A shell keeps a stream there while a command redirects it.
-        for (uint8_t number = file.writes() ? 1 : 0; descriptor.number >= 10 && descriptor.closes_on_exec && number < 3;
-             number++)
+        if (!is_put_aside_by_shell(process, descriptor) || !is_only_unknown_stream(file)) return std::nullopt;
+        for (uint8_t number = file.writes() ? 1 : 0; number < 3; number++)
             if (streams_.try_emplace(number, file.id()).first->second == file.id()) return number;
         return std::nullopt;
     }
 
     Status assign_stream(const SavedProcess& process, SavedDescriptor& descriptor, const HeldFile& file) {
-        auto number = stream_number(file, descriptor);
+        auto number = stream_number(process, descriptor, file);
         if (!number || (!file.is_terminal() && streams_.try_emplace(*number, file.id()).first->second != file.id()))
             return refuse(process.home_pid, descriptor.number,
                           descriptor.number < 3 || descriptor.closes_on_exec

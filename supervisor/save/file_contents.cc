@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <set>
 
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/mapped_files.h"
@@ -174,10 +175,27 @@ Status FileContents::write(SaveWriter& writer, TransferMeter& meter) {
     return {};
 }
 
-void FileContents::sync_outputs() const {
+Status FileContents::sync_outputs() const {
+    for (const auto& [index, source] : sources_) {
+        const auto* data = std::get_if<SavedDataFile>(&objects_[index]);
+        if (data && data->is_output && fsync(source.file.get()) < 0 && errno != EINVAL)
+            return fail_errno(fmt::format("its output {} cannot be written to the disk", printable(data->path.text())));
+    }
+    return {};
+}
+
+void FileContents::sync_file_systems(const std::vector<SavedProcess>& processes) const {
+    std::set<dev_t> synced;
+    auto sync_once = [&](const UniqueFd& file) {
+        // Its errors may be those of any file there.
+        if (struct stat facts{}; file && fstat(file.get(), &facts) == 0 && synced.insert(facts.st_dev).second)
+            syncfs(file.get());
+    };
+    for (const auto& process : processes)
+        sync_once(UniqueFd(open(process.directory.text().c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC)));
     for (const auto& [index, source] : sources_)
         if (const auto* data = std::get_if<SavedDataFile>(&objects_[index]); data && data->is_output)
-            fsync(source.file.get());
+            sync_once(source.file);
 }
 
 }  // namespace omx

@@ -29,7 +29,9 @@ public:
     // The job must still be frozen.
     Status write(SaveWriter&, TransferMeter&);
     // Otherwise a power failure could leave an output shorter than the save says.
-    void sync_outputs() const;
+    [[nodiscard]] Status sync_outputs() const;
+    // A restore cannot check the files that the job has closed. These lie where it works or has an output.
+    void sync_file_systems(const std::vector<SavedProcess>&) const;
 
 private:
     struct Window {

@@ -6,9 +6,11 @@
 #include <linux/sock_diag.h>
 #include <linux/unix_diag.h>
 #include <netinet/tcp.h>
+#include <sys/eventfd.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/timerfd.h>
+#include <sys/uio.h>
 #include <sys/un.h>
 
 #include <sstream>
@@ -47,6 +49,24 @@ SavedTimerFd read_timer(const std::string& info) {
     auto ns = timer.value.tv_nsec + now.tv_nsec;
     timer.value = {timer.value.tv_sec + now.tv_sec + ns / kSecond, ns % kSecond};
     return timer;
+}
+
+// Before Linux 6.5 only a read shows whether it is a semaphore. The job is frozen, and the count is put back.
+SavedEventFd read_counter(int fd, const std::string& info) {
+    auto count = number_in(info, "eventfd-count", 16);
+    if (!field_in(info, "eventfd-semaphore").empty()) return {count, number_in(info, "eventfd-semaphore") != 0};
+    auto take = [fd] {
+        eventfd_t value = 0;
+        iovec into{&value, sizeof value};
+        preadv2(fd, &into, 1, -1, RWF_NOWAIT);
+        return value;
+    };
+    auto raised = std::max<uint64_t>(count, 2);
+    if (raised > count) eventfd_write(fd, raised - count);
+    auto taken = take(), left = raised - std::min(raised, taken);
+    if (left > count) take();
+    if (left < count) eventfd_write(fd, count - left);
+    return {count, taken == 1};
 }
 
 // With an offset for peeks, each one goes on behind the last.
@@ -146,9 +166,8 @@ Result<SavedListener> read_listener(int fd, const UnixSocket& socket) {
     return SavedListener{socket.type, socket.backlog, RawText(name)};
 }
 
-Result<SavedObject> read_anonymous_inode(const std::string& link, const std::string& info) {
-    if (link == "anon_inode:[eventfd]")
-        return SavedEventFd{number_in(info, "eventfd-count", 16), number_in(info, "eventfd-semaphore") != 0};
+Result<SavedObject> read_anonymous_inode(int fd, const std::string& link, const std::string& info) {
+    if (link == kEventFdLink) return read_counter(fd, info);
     if (link == "anon_inode:[timerfd]") return read_timer(info);
     if (link == "anon_inode:[signalfd]") return SavedSignalFd{number_in(info, "sigmask", 16)};
     if (link == "anon_inode:[eventpoll]") return SavedEpoll();

@@ -22,8 +22,9 @@ Result<UnixSocket> inspect_socket(int fd, uint64_t inode);
 Result<SavedSocketEnd> read_socket_end(int fd, const UnixSocket&);
 Result<SavedListener> read_listener(int fd, const UnixSocket&);
 
+constexpr std::string_view kEventFdLink = "anon_inode:[eventfd]";
 // Of an eventfd, timerfd, signalfd, pidfd or epoll, by its link and its fdinfo.
-Result<SavedObject> read_anonymous_inode(const std::string& link, const std::string& info);
+Result<SavedObject> read_anonymous_inode(int fd, const std::string& link, const std::string& info);
 std::vector<SavedLock> locks_in(const std::string& info);
 std::vector<SavedEpollItem> epoll_items_in(const std::string& info);
 

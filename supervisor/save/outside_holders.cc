@@ -1,5 +1,8 @@
 #include "supervisor/save/outside_holders.h"
 
+#include <linux/kcmp.h>
+#include <sys/syscall.h>
+
 #include <set>
 
 #include "loader/dump/held_files.h"
@@ -29,6 +32,13 @@ std::optional<HomePid> OutsideHolders::holder_of(const std::string& link, uint64
         struct stat facts{};
         if (cached_stat(fmt::format("/proc/{}/fd/{}", pid.value, number), facts) && facts.st_ino == inode) return pid;
     }
+    return std::nullopt;
+}
+
+std::optional<HomePid> OutsideHolders::sharer_of(const std::string& link, int fd) const {
+    for (auto [each, end] = descriptors_.equal_range(link); each != end; ++each)
+        if (auto [pid, number] = each->second; syscall(SYS_kcmp, getpid(), pid.value, KCMP_FILE, fd, number) == 0)
+            return pid;
     return std::nullopt;
 }
 

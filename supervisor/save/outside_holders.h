@@ -14,6 +14,8 @@ public:
 
     // `link` is what /proc calls the file.
     [[nodiscard]] std::optional<HomePid> holder_of(const std::string& link, uint64_t inode) const;
+    // Compares open file descriptions, for files that have no inode of their own.
+    [[nodiscard]] std::optional<HomePid> sharer_of(const std::string& link, int fd) const;
     std::optional<HomePid> mapper_of(const MapsEntry&);
     // Under which a process of the job has mapped the same file shared, if that name is still there.
     [[nodiscard]] std::optional<std::string> name_within_job(const MapsEntry&) const;

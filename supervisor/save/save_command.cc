@@ -163,7 +163,9 @@ Result<SaveOutcome> save_once(Loop& loop, const JobIdentity& identity, const Sav
     bool ends_job = options.ends_job || (is_automatic && is_told_to_end(job));
     if (!ends_job) cut.thaw();
     meter.begin("the file goes to the disk");
-    files.sync_outputs();
+    OMX_TRY(files.sync_outputs());
+    // A shutdown allows little time, and syncs everything itself.
+    if (!is_automatic || !ends_job) files.sync_file_systems(job.processes);
     OMX_TRY(meter.add(0));
     OMX_TRY((*writer)->commit(job));
     if (auto ended = ends_job && !TransferMeter::is_interrupted() ? cut.end() : Status(); !ended)

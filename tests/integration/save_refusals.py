@@ -24,6 +24,7 @@ DESCRIPTORS = {
     "socket.socket(type=socket.SOCK_DGRAM).detach()": "a network socket",
     "os.dup(outside_pipe)": "a pipe to a process outside the job",
     "os.dup(outside_socket)": "a connection to a process outside the job",
+    "os.dup(outside_counter)": "an eventfd that process .* outside the job",
     "os.open('/dev/ptmx', os.O_RDWR | os.O_NOCTTY)": "a device",
     "libc.inotify_init()": "inotify",
     "os.pidfd_open(os.getppid())": "a pidfd of a process outside the job",
@@ -51,15 +52,29 @@ def case_a_save_names_the_descriptor_that_it_refuses(ctx):
     saves = Saves(ctx)
     reader, writer = os.pipe()
     ours, theirs = socket.socketpair()
+    outside = {"outside_pipe": writer, "outside_socket": theirs.fileno(), "outside_counter": os.eventfd(0)}
+    # A save sees only the descriptors of its own user.
+    holder = saves.answerer(pass_fds=[outside["outside_counter"]])
     for expression, what in DESCRIPTORS.items():
-        passed = {name: fd for name, fd in (("outside_pipe", writer), ("outside_socket", theirs.fileno()))
-                  if name in expression}
+        passed = {name: fd for name, fd in outside.items() if name in expression}
         setup = f"globals().update({passed}); fd = {expression}; [os.close(each) for each in {list(passed.values())}]"
         job = saves.answerer(setup, *saves.on_node(), pass_fds=passed.values())
         fd = saves.ask(job, "fd")
         refuses_to_save(saves, job, rf"process {job.pid} \(python3\): descriptor {fd} is .*{what}")
         ctx.expect(not saves.file.exists(), f"{expression}: the refusal leaves a file")
         saves.answers(job, "os.close(fd)", None)
+        saves.finish(job)
+    saves.finish(holder)
+
+
+def case_a_connection_is_not_taken_for_a_redirected_stream(ctx):
+    saves = Saves(ctx)
+    ours, theirs = socket.socketpair()
+    fd = theirs.fileno()
+    setup = f"os.dup2({fd}, 100, False); os.close({fd}); os.dup2(os.open('/dev/null', os.O_WRONLY), 2)"
+    for options in (), saves.on_node():
+        job = saves.answerer(setup, *options, pass_fds=[fd])
+        refuses_to_save(saves, job, ".*descriptor 100 is a connection to a process outside the job")
         saves.finish(job)
 
 
@@ -198,6 +213,20 @@ def case_a_full_disk_leaves_the_job_and_the_earlier_file(ctx):
         job = saves.restore()
         saves.answers(job, "data", b"early")
         saves.finish(job)
+
+
+def case_a_save_counts_only_when_the_outputs_are_on_the_disk(ctx):
+    saves = Saves(ctx)
+    job = saves.answerer("log = open('log', 'wb', 0); log.write(b'saved')", "--home")
+    strace = ["strace", "-o", trace := saves.work / "trace"]
+    saves.save(job.pid, before=[*strace, "-e", "trace=syncfs,/^rename", "-e", "signal=none"])
+    ctx.expect(re.match(r"syncfs\(.*\nrename", trace.read_text()), f"the save has called {trace.read_text()}")
+    earlier = saves.file.read_bytes()
+    failing = [*strace, "-P", saves.work / "log", "-e", "inject=fsync:error=EDQUOT"]
+    saves.ends(saves.start("save", "--exit", job.pid, saves.file, before=failing), FAILURE,
+               err="is not saved: its output .*/log cannot be written to the disk: Disk quota exceeded")
+    expect_only_whole_file(saves, earlier)
+    saves.finish(job)
 
 
 def case_a_restore_lists_the_files_that_have_changed(ctx):

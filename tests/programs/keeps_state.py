@@ -502,6 +502,18 @@ def event_descriptors():
 
 
 @part_of("descriptors")
+def modes_of_event_counters():
+    counters = {(count, mode): os.eventfd(count, mode) for count in range(4) for mode in (0, os.EFD_SEMAPHORE)}
+    yield
+    for (count, mode), fd in counters.items():
+        os.eventfd_write(fd, 2)
+        taken = []
+        while select.select([fd], [], [], 0)[0]:
+            taken.append(os.eventfd_read(fd))
+        same(taken, [1] * (count + 2) if mode else [count + 2])
+
+
+@part_of("descriptors")
 def half_read_directory():
     os.mkdir("many")
     names = [f"{number:0200}" for number in range(400)]

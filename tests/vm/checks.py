@@ -91,6 +91,20 @@ def check_a_job_is_saved_at_a_shutdown_and_finishes_under_another_kernel(lab):
     expect(said == "True 2 True\n", f"the job has said:\n{said}")
 
 
+def check_a_save_keeps_state_on_both_kernels(lab):
+    user = lab.account()
+    lab.cluster(user)
+    for machine in lab.machines:
+        machine.put(ROOT / "tests/programs/keeps_state.py", "/opt/keeps_state.py")
+        for kind in "processes", "threads", "memory", "signals", "settings", "files", "channels", "descriptors":
+            # The second save shows that the first has changed nothing.
+            said = machine.call(user, f"""mkdir {kind}; cd {kind}
+                coproc omxsup run --home --name kept -- python3 -S /opt/keeps_state.py {kind}
+                read -u ${{COPROC[0]}}; omxsup save kept ../job.omx >&2; omxsup save --exit kept ../job.omx >&2
+                wait; echo | omxsup restore ../job.omx 2>&1""")
+            expect((said.returncode, said.stdout) == (7, "kept\n"), f"{kind} on {machine.name}: {said}")
+
+
 def export_homes(lab):
     lab.here.run("root", "mkdir -p /srv/homes; echo '/srv/homes *(rw,no_root_squash,no_subtree_check,async)' "
                          ">/etc/exports; printf '[nfsd]\\ngrace-time=10\\nlease-time=10\\n' >/etc/nfs.conf; "
