@@ -22,12 +22,14 @@
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
 #include "supervisor/base/stats_file.h"
+#include "supervisor/control/asking.h"
 #include "supervisor/control/starting_jobs.h"
 #include "supervisor/history/job_history.h"
 #include "supervisor/host/report_file.h"
 #include "supervisor/job/supervise.h"
 #include "supervisor/rules/confinement.h"
 #include "supervisor/rules/ineffective_settings.h"
+#include "supervisor/save/process_census.h"
 #include "supervisor/savefile/save_writer.h"
 #include "supervisor/ssh/tunnel.h"
 #include "supervisor/wide/cpus_variable.h"
@@ -70,7 +72,12 @@ int run_at_home(const RunOptions& o) {
     Command(o.command, hint_for(o)).become();
 }
 
-bool is_traced() { return TaskStatus(HomePid(getpid())).number("TracerPid") != 0; }
+// A job that saves itself or is restored keeps a nested command. The tracer of a restored job has no pid in there.
+bool is_kept_by_outer_job() {
+    return supervisor_of(HomePid(getpid())) || TaskStatus(HomePid(1)).name() == kRestoredInitName;
+}
+
+bool is_traced() { return is_kept_by_outer_job() || TaskStatus(HomePid(getpid())).number("TracerPid") != 0; }
 
 int refuse_unconfined(std::string_view why) {
     return complain(fmt::format("the command is not started, because the policy's deny-paths and deny-calls can't be enforced: {}", why),
@@ -126,6 +133,7 @@ bool use_tunnels(RunOptions& o) {
 }
 
 int start_job(const RunOptions& o) {
+    if (is_kept_by_outer_job()) return run_without_node(o);
     if (names_ssh_place(o)) {
         auto tunnelled = o;
         return use_tunnels(tunnelled) ? start_job(tunnelled) : kExitOurFailure;

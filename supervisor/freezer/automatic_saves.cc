@@ -1,7 +1,10 @@
 #include "supervisor/freezer/automatic_saves.h"
 
-#include <fcntl.h>
+#include <poll.h>
+#include <sys/socket.h>
 
+#include "loader/os/local_files.h"
+#include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/masks.h"
 #include "protocol/security/hex.h"
@@ -14,16 +17,34 @@
 #include "supervisor/process/dispositions.h"
 #include "supervisor/process/process_table.h"
 #include "supervisor/session/job_report.h"
+#include "supervisor/session/node_session.h"
 
 namespace omx {
+namespace {
 
-AutomaticSaves::AutomaticSaves(JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table,
-                               JobReport& report, std::function<void()> end_supervisor)
+bool has_broken_output(HomePid pid) {
+    return std::ranges::any_of(std::array{STDOUT_FILENO, STDERR_FILENO}, [&](int number) {
+        struct stat facts{};
+        if (!cached_stat(fmt::format("/proc/{}/fd/{}", pid.value, number), facts) ||
+            !(S_ISFIFO(facts.st_mode) || S_ISSOCK(facts.st_mode)))
+            return false;
+        auto stream = get_descriptor(HomeTid(pid.value), number);
+        pollfd other_end{stream.get(), 0, 0};
+        return poll(&other_end, 1, 0) > 0;
+    });
+}
+
+}  // namespace
+
+AutomaticSaves::AutomaticSaves(JobSetup& setup, Loop& loop, Link& link, SupervisorGroup& group, ProcessTable& table,
+                               JobReport& report, NodeSession& session, std::function<void()> end_supervisor)
     : setup_(setup),
       loop_(loop),
+      link_(link),
       group_(group),
       table_(table),
       report_(report),
+      session_(session),
       end_supervisor_(std::move(end_supervisor)),
       timer_(loop, [this] { start_saver(); }) {
     if (setup.founds_job && setup.saves.every_s) timer_.ring_in(std::chrono::seconds(setup.saves.every_s));
@@ -48,50 +69,63 @@ bool AutomaticSaves::is_on() const {
     return !setup_.saves.file.empty() && why_over().empty() && (group_.is_leader() || group_.leader());
 }
 
-// A sender that has exited may have been of the job, whose own signals must not be left out of a save. But a job
-// hardly ever hangs itself up, or ends its own command.
-bool AutomaticSaves::is_from_outside(const siginfo_t& info, HomePid receiver) const {
+void AutomaticSaves::on_exit(HomePid pid) {
+    if (!setup_.saves.file.empty()) (group_.rows().empty() ? exits_ : group_.rows()[group_.id()].exits).add(pid);
+}
+
+// The job's own signals must not be left out of a save, even if their sender has exited.
+bool AutomaticSaves::is_from_outside(const siginfo_t& info) const {
     if (info.si_code == SI_KERNEL) return true;
     if (info.si_code != SI_USER && info.si_code != SI_QUEUE) return false;
     if (!info.si_pid || info.si_uid != getuid()) return true;
     if (job_clocks().time_namespace) return false;  // In a restored job, a sender from outside has no pid.
     HomePid sender(info.si_pid);
     if (table_.process(sender) || group_.supervisor_of(HomeTid(sender.value))) return false;
-    return info.si_signo == SIGHUP || receiver == setup_.command || awaits_freeze_ || !TaskStatus(sender).has_ended();
+    auto has_seen_exit = [&](const SupervisorRow& row) { return row.exits.contains(sender); };
+    return !TaskStatus(sender).has_ended() ||
+           (!exits_.contains(sender) && std::ranges::none_of(group_.rows(), has_seen_exit));
+}
+
+void AutomaticSaves::give_up(std::string_view reason) {
+    report_.say_for_job(fmt::format("{}, so it is not saved to {} again", reason, printable(setup_.saves.file)));
+    tell_leader(SaveNotice::command_ends);
+}
+
+void AutomaticSaves::stop(DeputyProcess& p) {
+    if (p.state.is_remote() && !p.homecoming && session_.is_up())
+        link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
+    for (auto& [tid, each] : p.threads)
+        if (each->call.is_at_home() && !each->to_stop) each->asleep = asleep(tid), interrupt(*each);
 }
 
 bool AutomaticSaves::holds_back(const DeputyThread& t, const siginfo_t& info) {
-    if (setup_.saves.file.empty()) return false;
-    // A guest has written to a reader that the shutdown has ended already.
-    if (info.si_signo == SIGPIPE && !held_.empty()) tell_leader(SaveNotice::command_ends);
-    bool is_interrupt = (info.si_signo == SIGINT || info.si_signo == SIGQUIT) && t.process->pid == setup_.command;
-    if (auto effect = is_interrupt && is_on() ? disposition(*t.process, info.si_signo) : Disposition::ignored;
-        effect != Disposition::ignored) {
-        if (effect == Disposition::handled)
-            report_.say_for_job(
-                fmt::format("the job is interrupted, so it is not saved to {} again", printable(setup_.saves.file)));
-        tell_leader(SaveNotice::command_ends);
-    }
-    if (info.si_signo != SIGTERM && info.si_signo != SIGHUP) return false;
+    if (!is_on()) return false;
     auto& p = *t.process;
-    auto effect = disposition(p, info.si_signo);
-    // A handler for SIGHUP may only read a configuration again.
-    bool ends = effect == Disposition::fatal || (effect == Disposition::handled && info.si_signo == SIGTERM);
-    bool follows_other = effect == Disposition::handled && !held_.empty();
-    if (passing_.erase({p.pid, info.si_signo}) || !is_on() || !(ends || follows_other) ||
-        !is_from_outside(info, p.pid)) {
-        if (ends && p.pid == setup_.command && is_on()) tell_leader(SaveNotice::command_ends);
+    int signal = info.si_signo;
+    // A shutdown may end the reader first.
+    if (signal == SIGPIPE && (!held_.empty() || has_broken_output(setup_.command)))
+        give_up("the job has met a broken output");
+    bool is_interrupt = (signal == SIGINT || signal == SIGQUIT) && p.pid == setup_.command;
+    if (!is_interrupt && signal != SIGTERM && signal != SIGHUP) return false;
+    // Even for SIGHUP most handlers clean up and exit, as those of make, sort and Java do.
+    auto effect = disposition(p, signal);
+    bool is_passing = passing_.erase({p.pid, signal});
+    if (effect == Disposition::ignored) return false;
+    if (is_interrupt && effect == Disposition::handled) return give_up("the job is interrupted"), false;
+    if (is_interrupt || is_passing || !is_from_outside(info)) {
+        bool may_be_reload = signal == SIGHUP && effect == Disposition::handled && !is_passing;
+        if (p.pid == setup_.command && !may_be_reload) tell_leader(SaveNotice::command_ends);
         return false;
     }
-    held_[{p.pid, info.si_signo}] = KnownProcess::of(p.pid).value_or(KnownProcess());
-    for (auto& [tid, each] : p.threads)
-        if (each->call.is_at_home() && !each->to_stop) each->asleep = asleep(tid), interrupt(*each);
+    held_[{p.pid, signal}] = KnownProcess::of(p.pid).value_or(KnownProcess());
+    if (!is_between_tries_) stop(p);
     awaits_freeze_ = true;
     tell_leader(SaveNotice::save_now);
     return true;
 }
 
 bool AutomaticSaves::holds_signal_of(HomePid pid) const {
+    if (is_between_tries_) return false;
     return pid.value ? held_.contains({pid, SIGTERM}) || held_.contains({pid, SIGHUP}) : !held_.empty();
 }
 
@@ -109,7 +143,12 @@ void AutomaticSaves::tell_leader(SaveNotice notice) {
 }
 
 void AutomaticSaves::on_notice(SaveNotice notice) {
-    if (notice == SaveNotice::save_now) return start_saver();
+    if (notice == SaveNotice::save_now) {
+        if (is_on() && report_.tally().is_partial())
+            give_up("a part of the job has run untraced, and the signal may have ended that");
+        last_failure_.clear();
+        return start_saver();
+    }
     if (notice == SaveNotice::command_ends) return void(is_command_ending_ = true);
     setup_.saves.has_file |= notice == SaveNotice::saved;
     // That save had let the job go on before the signal came.
@@ -120,12 +159,18 @@ void AutomaticSaves::on_notice(SaveNotice notice) {
 }
 
 void AutomaticSaves::on_frozen() {
-    awaits_freeze_ = false;
-    for (const auto& [signal, process] : std::exchange(held_, {}))
+    awaits_freeze_ = is_between_tries_ = false;
+    for (const auto& [signal, process] : std::exchange(held_, {})) {
         if (process.is_alive() && kill(process.pid.value, signal.second) == 0) passing_.insert(signal);
+        // The save has failed before it came home.
+        if (const auto* p = table_.process(signal.first); p && p->state.is_remote() && !p->stopped && session_.is_up())
+            link_.send(FrameType::freeze, 0, FreezeFrame{p->pid, false});
+    }
 }
 
-void AutomaticSaves::on_thaw() {
+void AutomaticSaves::on_thaw(bool tries_again) {
+    is_between_tries_ = tries_again;
+    if (tries_again) return passing_.clear();
     for (const auto& [pid, p] : table_.processes())
         for (int signal : {SIGTERM, SIGHUP})
             if (TaskStatus(pid).pending() & bit(signal)) passing_.emplace(pid, signal);
@@ -133,32 +178,41 @@ void AutomaticSaves::on_thaw() {
 
 void AutomaticSaves::start_saver() {
     if (saver_) return;
-    if (!is_on()) return finish(last_failure_);
+    if (!is_on()) return finish();
+    auto fail_with = [this](const std::string& reason) { outcome_ = reason, say_outcome(), finish(); };
     std::array<int, 2> ends{};
-    if (pipe2(ends.data(), O_CLOEXEC) < 0) return finish(std::strerror(errno));
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) < 0) return fail_with(std::strerror(errno));
     UniqueFd ours(ends[0]), theirs(ends[1]);
     SaverOrder order{setup_.identity, RawText(setup_.saves.file), setup_.saves.includes_secrets};
     if (auto started = spawn_self(kSaverArgument, to_bytes(order), std::array{theirs.get()}); !started)
-        return finish(started.error().what);
+        return fail_with(started.error().what);
     saver_ = std::move(ours);
     loop_.watch_readable(saver_.get(), [this] { hear_saver(); });
 }
 
 void AutomaticSaves::hear_saver() {
     std::array<char, PIPE_BUF> text{};
-    if (auto got = read(saver_.get(), text.data(), text.size()); got > 0)
-        return void(outcome_.append(text.data(), static_cast<size_t>(got)));
+    if (auto got = read(saver_.get(), text.data(), text.size()); got > 0) {
+        outcome_.assign(text.data(), static_cast<size_t>(got));
+        say_outcome();
+        return void(shutdown(saver_.get(), SHUT_WR));
+    }
     loop_.unwatch_readable(saver_.get());
     saver_.reset();
-    finish(outcome_.empty() ? "its saver has died" : std::exchange(outcome_, {}));
+    if (outcome_.empty()) outcome_ = "its saver has died", say_outcome();
+    finish();
 }
 
 // A success is not reported, since the line might change an output file that the save has just recorded.
-void AutomaticSaves::finish(const std::string& outcome) {
-    bool is_saved = outcome == kSaveSucceeded;
-    if (!is_saved && outcome != last_failure_ && why_over().empty())
-        report_.say(fmt::format("the job is not saved to {}: {}", printable(setup_.saves.file), outcome));
-    last_failure_ = is_saved ? "" : outcome;
+void AutomaticSaves::say_outcome() {
+    bool is_saved = outcome_ == kSaveSucceeded;
+    if (!is_saved && outcome_ != last_failure_ && why_over().empty())
+        report_.say(fmt::format("the job is not saved to {}: {}", printable(setup_.saves.file), outcome_));
+    last_failure_ = is_saved ? "" : outcome_;
+}
+
+void AutomaticSaves::finish() {
+    bool is_saved = std::exchange(outcome_, {}) == kSaveSucceeded;
     if (setup_.saves.every_s && is_on()) timer_.ring_in(std::chrono::seconds(setup_.saves.every_s));
     auto notice = is_saved ? SaveNotice::saved : SaveNotice::not_saved;
     group_.send_to_all(notice);

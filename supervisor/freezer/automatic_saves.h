@@ -1,6 +1,6 @@
 // The saves of `run --save-to`: periodic ones, and one before a signal from outside ends the job
 // (docs/internals/saving.md#automatic-saves). It owns the signals that wait for a save, and in the leader the timer
-// and the saver's pipe. It may call the services.
+// and the saver's socket. It may call the services.
 #pragma once
 #include <csignal>
 #include <map>
@@ -8,18 +8,23 @@
 
 #include "protocol/event/alarm.h"
 #include "supervisor/group/group_messages.h"
+#include "supervisor/group/recent_exits.h"
 
 namespace omx {
 
+struct DeputyProcess;
 struct DeputyThread;
 class JobReport;
 struct JobSetup;
+class Link;
+class NodeSession;
 class ProcessTable;
 class SupervisorGroup;
 
 class AutomaticSaves {
 public:
-    AutomaticSaves(JobSetup&, Loop&, SupervisorGroup&, ProcessTable&, JobReport&, std::function<void()> end_supervisor);
+    AutomaticSaves(JobSetup&, Loop&, Link&, SupervisorGroup&, ProcessTable&, JobReport&, NodeSession&,
+                   std::function<void()> end_supervisor);
     ~AutomaticSaves();
     AutomaticSaves(const AutomaticSaves&) = delete;
     AutomaticSaves& operator=(const AutomaticSaves&) = delete;
@@ -33,29 +38,37 @@ public:
     void on_notice(SaveNotice);
     // The saver finds the signals that were held back pending, and they are delivered after the save.
     void on_frozen();
-    void on_thaw();
+    // If the saver tries again, the signals are held back once more, but their processes run.
+    void on_thaw(bool tries_again);
+    void on_exit(HomePid);
     // Why a further save would replace a good one by that of a broken job, or empty.
     [[nodiscard]] std::string_view why_over() const;
 
 private:
     using Signal = std::pair<HomePid, int>;
     [[nodiscard]] bool is_on() const;
-    [[nodiscard]] bool is_from_outside(const siginfo_t&, HomePid receiver) const;
+    [[nodiscard]] bool is_from_outside(const siginfo_t&) const;
+    void stop(DeputyProcess&);
+    void give_up(std::string_view reason);
+    void say_outcome();
     void tell_leader(SaveNotice);
     void start_saver();
     void hear_saver();
-    void finish(const std::string& outcome);
+    void finish();
 
     JobSetup& setup_;
     Loop& loop_;
+    Link& link_;
     SupervisorGroup& group_;
     ProcessTable& table_;
     JobReport& report_;
+    NodeSession& session_;
     std::function<void()> end_supervisor_;
 
     std::map<Signal, KnownProcess> held_;
     std::set<Signal> passing_;
-    bool awaits_freeze_ = false, is_end_deferred_ = false, is_command_ending_ = false;
+    RecentExits exits_;  // For the time before it has a row.
+    bool is_between_tries_ = false, awaits_freeze_ = false, is_end_deferred_ = false, is_command_ending_ = false;
     Alarm timer_;
     UniqueFd saver_;
     std::string outcome_, last_failure_;

@@ -13,7 +13,8 @@ struct FreezeTerms {
     uint32_t version = 1;
     pid_t saver = 0;
     bool is_automatic = false, includes_secrets = false;
-    OMX_FIELDS(version, saver, is_automatic, includes_secrets)
+    bool tries_again = false;  // The saver comes back after it has closed this connection.
+    OMX_FIELDS(version, saver, is_automatic, includes_secrets, tries_again)
 };
 
 // The text of a step's last answer. A supervisor before release 0.4 answers without it.
@@ -45,7 +46,7 @@ struct FreezeReport {
 };
 
 // A supervisor starts `omxsup` with this argument for an automatic save. Its descriptor 0 takes the reason of a
-// failure, or kSaveSucceeded.
+// failure, or kSaveSucceeded, and gives an end of file when the user has been told.
 constexpr std::string_view kSaverArgument = "--saver", kSaveSucceeded = "+";
 struct SaverOrder {
     JobIdentity job;

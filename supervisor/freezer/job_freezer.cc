@@ -215,7 +215,7 @@ void JobFreezer::thaw_threads() {
 void JobFreezer::release() {
     client_ = 0, step_ = JobRequest::none;
     if (report_.tally().is_killed()) return recalled_.clear();
-    if (std::exchange(is_freezing_, false) && terms_.is_automatic) automatic_.on_thaw();
+    if (std::exchange(is_freezing_, false) && terms_.is_automatic) automatic_.on_thaw(terms_.tries_again);
     table_.keep_all_at_home(false);
     for (auto pid : std::exchange(opened_, {}))
         if (auto* p = table_.process(pid)) inject_prctl(*p, injector_, stops_, PR_SET_DUMPABLE, 0);

@@ -7,6 +7,7 @@
 
 #include "protocol/base/result.h"
 #include "supervisor/base/group_setup.h"
+#include "supervisor/group/recent_exits.h"
 
 namespace omx {
 
@@ -35,6 +36,7 @@ struct SupervisorRow {
     std::atomic<double> paused_until;  // Its node has refused a program, and gets none until then.
     SharedText name, address, numeric_address;
     SharedText family_stores;  // See FamilyStores.
+    RecentExits exits;         // Only of a job that saves itself.
 
     [[nodiscard]] bool is_running() const { return state == State::open || state == State::closed; }
     [[nodiscard]] bool leads_to(std::string_view node) const {

@@ -272,7 +272,7 @@ void Job::on_program_at_home(Process& p) {
 }
 
 void Job::on_thread_ending(DeputyThread& t) {
-    if (t.tid.value == t.process->pid.value) balancing_.on_program_ending(*t.process);
+    if (t.tid.value == t.process->pid.value) balancing_.on_program_ending(*t.process), saves_.on_exit(t.process->pid);
     stays_.on_thread_ending(t);
 }
 

@@ -10,6 +10,7 @@
 #include "loader/image/hard_limits.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/vdso/node_vdso.h"
+#include "supervisor/base/home_clocks.h"
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/reasons.h"
 #include "supervisor/base/stats.h"
@@ -119,6 +120,10 @@ Judgement ProgramStart::judge(Process& p, bool was_away) {
         return {Hold::keep, "it is about to end"};
     }
     auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
+    // A nested job would hold back no signal for a save, and nobody could reach it in a restored job's namespace.
+    const bool stays_one_job = !setup_.saves.file.empty() || job_clocks().time_namespace;
+    if (judged.hold == Hold::let_go && stays_one_job && program_of(p.pid).ends_with("/omxsup"))
+        judged = {Hold::keep, "it is a command of omxsup"};
     // Tracing harms such a program at home too.
     if (judged.hold == Hold::exec_again || judged.hold == Hold::let_go) return judged;
     const bool detaches = detacher_.is_asked_to_end() || p.state.is_to_detach();

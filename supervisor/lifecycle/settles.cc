@@ -20,6 +20,7 @@ namespace omx {
 // Not if it couldn't be had back; and --stats and --trace have to see all, to the end.
 void Detacher::settle_when_home(const Process& p) {
     if (job_clocks().time_namespace) return;                       // It would lose its CPU time from before the save.
+    if (!setup_.saves.file.empty()) return;                        // Its signals have to wait for a save.
     if (confines_programs(setup_.rules.policy)) return;            // What it executes may have to be confined.
     if (!setup_.stats_file && !setup_.trace_file && (privileged_ || ptrace_scope() == 0)) to_settle_.insert(p.pid);
 }

@@ -82,7 +82,8 @@ Result<ChangedFiles> ChangedFiles::check(const SavedJob& job, bool may_truncate,
         auto growth = data ? growth_of(*data, meter) : 0;
         if (growth == 0U) continue;
         // If its directory is gone too, so are files that the job had closed.
-        bool is_lost_in_reboot = !growth && growth.error().code == ENOENT && has_rebooted &&
+        bool is_lost_in_reboot = !growth && growth.error().code == ENOENT &&
+                                 (has_rebooted || is_shared_memory_file(data->path.text())) &&
                                  check_path({RawText(std::filesystem::path(data->path.text()).parent_path().string())});
         if (data->has_copy && (is_lost_in_reboot || is_semaphore_file(data->path.text())))
             changed.deleted_.push_back(data);

@@ -86,6 +86,8 @@ Result<UniqueFd> remake(const SavedListener& saved) {
     if (struct stat facts{}; probe && lstat(name.c_str(), &facts) == 0 && S_ISSOCK(facts.st_mode) &&
                              connect(probe.get(), generic, size) < 0 && errno == ECONNREFUSED)
         unlink(name.c_str());
+    // Python's multiprocessing has a directory of its own for it in /tmp, which a reboot deletes.
+    if (name.starts_with('/')) mkdir(name.substr(0, name.rfind('/')).c_str(), S_IRWXU);
     UniqueFd listener(socket(AF_UNIX, saved.type | SOCK_CLOEXEC, 0));
     auto before = umask(S_IRWXG | S_IRWXO);
     bool listens = listener && bind(listener.get(), generic, size) == 0 && listen(listener.get(), saved.backlog) == 0;

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 
@@ -129,6 +130,19 @@ Result<std::vector<HeldProcess>> take_parked(const SavedJob& job, const JobInit&
     return all;
 }
 
+// A terminal is open for writing too.
+void warn_of_missing_input(const SavedJob& job) {
+    auto is_piped_input = [&](const SavedOpenFile& file) {
+        const auto* stream = std::get_if<SavedStream>(&job.objects[file.object]);
+        return stream && stream->number == STDIN_FILENO && (file.flags & O_ACCMODE) == O_RDONLY;
+    };
+    if (struct stat input{};
+        fstat(STDIN_FILENO, &input) == 0 && S_ISCHR(input.st_mode) && std::ranges::any_of(job.files, is_piped_input))
+        print_to_stderr(
+            "omxsup: warning: the job's standard input was a pipe from outside, and it gets the rest of that only from "
+            "a pipe into `omxsup restore`\n");
+}
+
 int end_as(int status) {
     if (!WIFSIGNALED(status)) return WEXITSTATUS(status);
     sigset_t fatal;
@@ -161,6 +175,7 @@ Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions
         job, HomePid(init->outer_id(job.processes.front().pid).value),
         HomePid(job.foreground && foreground != job.processes.end() ? init->outer_id(foreground->pid).value : 0));
     OMX_TRY(changed->truncate());
+    warn_of_missing_input(job);
     options.clocks = init->clocks();
     OMX_TRY(start_supervisors(options, [&](Features) { return take_parked(job, *init, options.rules.steering); }));
     bool has_root = job.root != 0;

@@ -43,6 +43,10 @@ struct HeldFile {
         return S_ISCHR(facts.st_mode) &&
                ((kind >= 136 && kind <= 143) || (kind == 4 && unit < 64) || (kind == 5 && unit < 2));
     }
+    [[nodiscard]] bool has_hung_up() const {
+        pollfd other_end{copy.get(), 0, 0};
+        return !leads_out.empty() && poll(&other_end, 1, 0) > 0;
+    }
     // A restore may override the mode of the user's own files.
     [[nodiscard]] bool may_be_opened_again() const {
         return (facts.st_uid == geteuid() && facts.st_gid == getegid()) || (saved.flags & O_PATH) ||
@@ -67,7 +71,7 @@ public:
     DescriptorDump(SavedJob& job, FileContents& contents, const OutsideHolders& outside)
         : job_(job), contents_(contents), outside_(outside) {}
 
-    Status run(const StandardStreams& at_its_start) {
+    Result<StreamsState> run(const StandardStreams& at_its_start) {
         for (auto& process : job_.processes)
             if (!process.is_zombie) OMX_TRY(collect(process));
         note_standard_streams(at_its_start);
@@ -81,7 +85,7 @@ public:
         for (const auto& file : held_)
             if (!file.watched.empty())
                 return refuse(file.home_pid, file.number, "an epoll that watches a closed descriptor");
-        return {};
+        return std::ranges::any_of(held_, &HeldFile::has_hung_up) ? StreamsState::hung_up : StreamsState::open;
     }
 
 private:
@@ -163,8 +167,8 @@ private:
         // Its offsets there count the entries that it had when it was opened.
         if (struct statfs system{};
             is_listed && fstatfs(file.copy.get(), &system) == 0 && system.f_type == OVERLAYFS_SUPER_MAGIC)
-            return fail(
-                fmt::format("{}, a directory of an overlay that is being listed; try again", printable(file.link)));
+            return fail_for_now(
+                fmt::format("{}, a directory of an overlay that is being listed", printable(file.link)));
         return add(SavedPath{RawText(file.link), is_listed ? file.facts.st_ino : 0});
     }
 
@@ -212,7 +216,7 @@ private:
         if (!saved) return std::unexpected(saved.error());
         auto has_packets = [this](uint32_t index) { return held_[index].saved.flags & O_DIRECT; };
         if (!saved->content.bytes.empty() && std::ranges::any_of(by_inode_[file.id()], has_packets))
-            return fail("a pipe that holds packets; try again");
+            return fail_for_now("a pipe that holds packets");
         saved->awaits_writer = awaits_writer;
         if (file.has_its_name()) saved->path = RawText(file.link);
         return objects_[file.id()] = add(std::move(*saved));
@@ -225,7 +229,7 @@ private:
             auto listener = read_listener(file.copy.get(), *facts);
             return listener ? Result<uint32_t>(add(std::move(*listener))) : std::unexpected(listener.error());
         }
-        if (!facts->is_connected) return fail("a socket that is not connected");
+        if (!facts->is_connected) return fail_for_now("a socket that is not connected");
         FileId peer{file.facts.st_dev, facts->peer};
         if (facts->peer ? !by_inode_.contains(peer)
                         : (!facts->shutdown && facts->type != SOCK_DGRAM) || is_output_of_root(file))
@@ -327,8 +331,8 @@ private:
 
 }  // namespace
 
-Status dump_descriptors(SavedJob& job, const StandardStreams& at_its_start, FileContents& contents,
-                        const OutsideHolders& outside) {
+Result<StreamsState> dump_descriptors(SavedJob& job, const StandardStreams& at_its_start, FileContents& contents,
+                                      const OutsideHolders& outside) {
     return DescriptorDump(job, contents, outside).run(at_its_start);
 }
 

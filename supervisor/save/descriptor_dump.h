@@ -7,7 +7,10 @@
 
 namespace omx {
 
+enum class StreamsState : uint8_t { open, hung_up };
+
 // Fills in the job's open files and terminal, and the descriptors of its processes.
-Status dump_descriptors(SavedJob&, const StandardStreams& at_its_start, FileContents&, const OutsideHolders&);
+Result<StreamsState> dump_descriptors(SavedJob&, const StandardStreams& at_its_start, FileContents&,
+                                      const OutsideHolders&);
 
 }  // namespace omx

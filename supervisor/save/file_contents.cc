@@ -13,6 +13,7 @@
 #include "loader/image/image_check.h"
 #include "loader/os/access_time.h"
 #include "loader/pages/page_source.h"
+#include "protocol/base/stderr.h"
 #include "supervisor/savefile/file_digests.h"
 
 namespace omx {
@@ -142,6 +143,13 @@ Status FileContents::write_data_file(SavedDataFile& data, Source& source, SaveWr
     if (!digest) return std::unexpected(digest.error());
     data.digest = *digest;
     data.has_copy = stamp->bytes <= kSmallFileBytes && lies_below(data.path.text(), {"/tmp/", "/dev/shm/", "/run/"});
+    data.has_copy |= data.is_output && is_shared_memory_file(data.path.text());
+    if (auto path = data.path.text();
+        path.starts_with("/dev/shm/") && !(data.has_copy && is_shared_memory_file(path))) {
+        meter.clear();
+        print_to_stderr("omxsup: warning: a restore needs {}, which a reboot deletes; keep a copy of it\n",
+                        printable(path));
+    }
     if (!data.has_copy) return {};
     return store_file(source.file.get(), {{0, stamp->bytes}}, stamp->bytes, data.copy, writer, meter);
 }

@@ -233,6 +233,12 @@ Status JobCut::end() {
     return {};
 }
 
+void JobCut::thaw_for_another_try() {
+    terms_.tries_again = true;
+    std::ignore = ask_all(JobRequest::freeze);
+    thaw();
+}
+
 void JobCut::thaw() {
     links_.clear();
     // They have detached by then, so that a debugger or the next save finds the processes free.

@@ -33,6 +33,8 @@ public:
     // Kills the processes.
     Status end();
     void thaw();
+    // Signals that wait for the save keep waiting.
+    void thaw_for_another_try();
 
 private:
     Status ask_all(JobRequest);

@@ -142,7 +142,7 @@ Result<SavedSocketEnd> read_socket_end(int fd, const UnixSocket& socket) {
                        socket_option<int>(fd, SO_PASSCRED),     socket_option<timeval>(fd, SO_SNDTIMEO),
                        socket_option<timeval>(fd, SO_RCVTIMEO), socket.shutdown};
     if (number_in(read_proc_file(fmt::format("/proc/self/fdinfo/{}", fd)), "scm_fds"))
-        return fail("a socket in which descriptors are under way; try again");
+        return fail_for_now("a socket in which descriptors are under way");
     // A peek at an empty socket would take its pending error.
     if (socket.type != SOCK_DGRAM && !socket.waiting) return end;
     int before = socket_option<int>(fd, SO_PEEK_OFF), start = 0;
@@ -154,7 +154,7 @@ Result<SavedSocketEnd> read_socket_end(int fd, const UnixSocket& socket) {
 }
 
 Result<SavedListener> read_listener(int fd, const UnixSocket& socket) {
-    if (socket.waiting) return fail("a socket at which a connection waits; try again");
+    if (socket.waiting) return fail_for_now("a socket at which a connection waits");
     sockaddr_un address{};
     socklen_t size = sizeof address;
     getsockname(fd, reinterpret_cast<sockaddr*>(&address), &size);

@@ -17,6 +17,7 @@
 #include "loader/procfs/smaps.h"
 #include "loader/vdso/our_vdso.h"
 #include "loader/vdso/vdso_detours.h"
+#include "supervisor/save/process_census.h"
 
 namespace omx {
 namespace {
@@ -137,7 +138,7 @@ Result<MemoryDump> MemoryDump::plan(SavedProcess& process, const Ranges& holes, 
     std::ranges::sort(dump.image_.regions, {}, &Region::start);
     OMX_TRY(check_image(dump.image_));
     if (has_handler_over(HomePid(tid.value), dump.image_, {.machines = vdsos.machines}))
-        return fail("a signal's handler has interrupted it while it read a clock; try again");
+        return fail_for_now("a signal's handler has interrupted it while it read a clock");
     process.image = encode_frame(dump.image_);
     return dump;
 }

@@ -9,6 +9,10 @@ namespace omx {
 // The name of a restored job's pid 1.
 constexpr std::string_view kRestoredInitName = "omxsup-init";
 
+// A refusal that ends with these words is about a passing state.
+constexpr std::string_view kTryAgain = "; try again";
+inline std::unexpected<Error> fail_for_now(std::string_view what) { return fail(fmt::format("{}{}", what, kTryAgain)); }
+
 struct TreeMember {
     HomePid pid, tracer;
     bool is_zombie = false;

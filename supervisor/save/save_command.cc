@@ -1,5 +1,6 @@
 #include "supervisor/save/save_command.h"
 
+#include <fcntl.h>
 #include <fmt/ranges.h>
 
 #include <algorithm>
@@ -103,7 +104,7 @@ bool drop_ending_signals(SavedJob& job) {
 bool is_told_to_end(const SavedJob& job) {
     const auto& first = job.processes.front();
     TaskStatus root(HomePid(first.home_pid));
-    auto ending = (bit(SIGTERM) | (bit(SIGHUP) & ~root.mask("SigCgt"))) & ~root.mask("SigIgn");
+    auto ending = (bit(SIGTERM) | bit(SIGHUP)) & ~root.mask("SigIgn");
     auto image = Image::decode(first.image).value_or(Image());
     for (const auto& pending : image.pending) ending &= ~bit(pending.info.si_signo);
     return job.root && (root.pending() & ending);
@@ -114,18 +115,14 @@ struct SaveOutcome {
     uint64_t written_bytes = 0;
 };
 
-Status write_frozen(const JobCut& cut, SavedJob& job, FileContents& files, const FreezeTerms& terms, SaveWriter& writer,
-                    TransferMeter& meter) {
-    OutsideHolders outside(job.processes);
-    note_terminal(job);
-    OMX_TRY(plan_tree(job));
-    OMX_TRY(dump_descriptors(job, cut.streams(), files, outside));
+Status write_frozen(const JobCut& cut, SavedJob& job, FileContents& files, OutsideHolders& outside,
+                    bool includes_secrets, SaveWriter& writer, TransferMeter& meter) {
     std::vector<std::pair<SavedProcess*, MemoryDump>> memories;
     uint64_t expected_bytes = 0;
     for (auto& process : job.processes) {
         if (process.is_zombie) continue;
 
-        auto memory = MemoryDump::plan(process, cut.holes_of(process.home_pid), files, outside, terms.includes_secrets);
+        auto memory = MemoryDump::plan(process, cut.holes_of(process.home_pid), files, outside, includes_secrets);
         if (!memory) return refusal_about(process.home_pid, memory.error().what);
         memories.emplace_back(&process, std::move(*memory));
         expected_bytes += TaskStatus(HomePid(process.home_pid)).number("RssAnon").value_or(0) << 10;
@@ -137,14 +134,20 @@ Status write_frozen(const JobCut& cut, SavedJob& job, FileContents& files, const
     return {};
 }
 
-Result<SaveOutcome> save_once(Loop& loop, const JobIdentity& identity, const SaveOptions& options, bool is_automatic) {
-    TransferMeter meter;
-    FreezeTerms terms{.saver = getpid(), .is_automatic = is_automatic, .includes_secrets = options.includes_secrets};
+// With a second name, the file is replaced instead of updated.
+void keep_earlier_save(const std::string& file) {
+    auto other = file + ".earlier";
+    if (!check_save_target(other)) return;
+    unlink(other.c_str());
+    std::ignore = linkat(AT_FDCWD, file.c_str(), AT_FDCWD, other.c_str(), AT_SYMLINK_FOLLOW);
+}
+
+Result<SaveOutcome> save_once(JobCut& cut, const JobIdentity& identity, const SaveOptions& options, bool is_automatic,
+                              TransferMeter& meter) {
     auto writer = SaveWriter::open(options.file, is_automatic ? identity.id : "");
     if (!writer) return std::unexpected(writer.error());
     SavedJob job{.id = identity.id, .name = identity.name, .command = identity.command};
     FileContents files(job.objects);
-    JobCut cut(loop, identity, terms, meter);
     OMX_TRY(cut.freeze());
     OMX_TRY(cut.dump(job));
     job.machine = machine_as_seen_by(job.processes.front().home_pid);
@@ -154,7 +157,19 @@ Result<SaveOutcome> save_once(Loop& loop, const JobIdentity& identity, const Sav
         std::filesystem::weakly_canonical(cut.own_file(), error);
     bool is_signalled = is_automatic && drop_ending_signals(job);
     auto signalling_ends = std::chrono::steady_clock::now() + kSignallingTakes;
-    OMX_TRY(write_frozen(cut, job, files, terms, **writer, meter));
+    OutsideHolders outside(job.processes);
+    note_terminal(job);
+    OMX_TRY(plan_tree(job));
+    auto streams = dump_descriptors(job, cut.streams(), files, outside);
+    if (!streams) return std::unexpected(streams.error());
+    // A terminal hangs up before the signal comes, and nothing tells whether the job has met the error meanwhile.
+    if (is_signalled && *streams == StreamsState::hung_up && (*writer)->earlier()) {
+        writer->reset();
+        keep_earlier_save(options.file);
+        writer = SaveWriter::open(options.file, identity.id);
+        if (!writer) return std::unexpected(writer.error());
+    }
+    OMX_TRY(write_frozen(cut, job, files, outside, options.includes_secrets, **writer, meter));
     // A shutdown may reach a worker first. If that died now, the last save would be one of a broken job.
     while (is_signalled && !is_told_to_end(job) && std::chrono::steady_clock::now() < signalling_ends)
         std::this_thread::sleep_for(std::chrono::milliseconds(10));
@@ -173,12 +188,33 @@ Result<SaveOutcome> save_once(Loop& loop, const JobIdentity& identity, const Sav
     return SaveOutcome{job.processes.size(), (*writer)->written_bytes()};
 }
 
-Result<SaveOutcome> save_job(Loop& loop, const JobIdentity& identity, const SaveOptions& options, bool is_automatic) {
+// The job is still frozen. Afterwards its signal may end it, and with it the supervisor that has the line to print.
+void tell_outcome(const UniqueFd& leader, const Result<SaveOutcome>& outcome) {
+    char end = 0;
+    if (write_text(leader.get(), outcome ? kSaveSucceeded : outcome.error().what, ""))
+        std::ignore = read(leader.get(), &end, 1);
+}
+
+// Only an automatic save has a socket to the leader.
+Result<SaveOutcome> save_job(Loop& loop, const JobIdentity& identity, const SaveOptions& options,
+                             const UniqueFd& leader) {
+    constexpr int kMostTries = 12;
     raise_limit_of_files();
     for (int signal : {SIGXFSZ, SIGPIPE}) std::signal(signal, SIG_IGN);
-    for (;;) {
-        auto outcome = save_once(loop, identity, options, is_automatic);
-        if (outcome || outcome.error().code != EBUSY) return outcome;
+    FreezeTerms terms{
+        .saver = getpid(), .is_automatic = static_cast<bool>(leader), .includes_secrets = options.includes_secrets};
+    for (int tries = 0;;) {
+        TransferMeter meter;
+        JobCut cut(loop, identity, terms, meter);
+        auto outcome = save_once(cut, identity, options, terms.is_automatic, meter);
+        if (!outcome && outcome.error().what.ends_with(kTryAgain) && ++tries < kMostTries) {
+            cut.thaw_for_another_try();
+        } else if (!outcome && outcome.error().code == EBUSY) {
+            cut.thaw();
+        } else {
+            if (leader) tell_outcome(leader, outcome);
+            return outcome;
+        }
         // Two savers that have each got some of the supervisors must not come back together.
         std::this_thread::sleep_for(std::chrono::milliseconds(50 + getpid() % 97));
     }
@@ -193,7 +229,7 @@ int save_main(const SaveOptions& options) {
     if (auto possible = options.ends_job ? JobInit::check_namespaces() : Status(); !possible)
         return exit_status_after({possible.error().what + "; for another machine, save the job without --exit"});
     TransferMeter::catch_interrupts();
-    auto outcome = save_job(**loop, *job, options, false);
+    auto outcome = save_job(**loop, *job, options, UniqueFd());
     if (!outcome && outcome.error().code == EINPROGRESS) return exit_status_after(outcome.error());
     if (!outcome)
         return exit_status_after(
@@ -211,10 +247,9 @@ int saver_main() {
     auto order = from_bytes<SaverOrder>(take_spawn_order());
     auto report = take_spawn_descriptor(0);
     auto loop = Loop::make(LoopKind::epoll);
-    if (!order || !loop) return 1;
+    if (!order || !loop || !report) return 1;
     SaveOptions options{order->job.id, order->file.text(), false, order->includes_secrets};
-    auto outcome = save_job(**loop, order->job, options, true);
-    return write_text(report.get(), outcome ? kSaveSucceeded : outcome.error().what, "") && outcome ? 0 : 1;
+    return save_job(**loop, order->job, options, report) ? 0 : 1;
 }
 
 }  // namespace omx

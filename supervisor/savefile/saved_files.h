@@ -53,6 +53,8 @@ struct SavedDataFile {
 
 // A named semaphore that only the job uses is a part of its memory, so a restore always puts it back.
 inline bool is_semaphore_file(std::string_view path) { return path.starts_with("/dev/shm/sem."); }
+// That of shm_open. Even a logout may delete it.
+inline bool is_shared_memory_file(std::string_view path) { return path.substr(0, path.rfind('/')) == "/dev/shm"; }
 
 // The mapped parts of a program, a library or another installed file, which an update may replace.
 struct SavedLibrary {

@@ -12,7 +12,7 @@ from saving import PROGRAMS, QUIET, TWO_CHILDREN, Saves
 PAGE = 4096
 OFTEN = "--save-every=1s"
 # The handler stands for one that removes files which a restore would need.
-CLEANS_UP = "signal.signal(signal.SIGTERM, lambda *_: (open('cleaned', 'w'), os._exit(3)))\n"
+CLEANS_UP = "for n in signal.SIGTERM, signal.SIGHUP: signal.signal(n, lambda *_: (open('cleaned', 'w'), os._exit(3)))\n"
 
 
 def header_of(saves):
@@ -79,7 +79,7 @@ def case_a_shutdown_saves_a_job(ctx):
     saves = Saves(ctx)
     second = ctx.stage.node(name="second")
     for supervisors_come_first in True, False:
-        job = saving_job(saves, TWO_CHILDREN + CLEANS_UP)
+        job = saving_job(saves, CLEANS_UP + TWO_CHILDREN)
         pids = [job.pid, *eval(saves.ask(job, "children"))]
         saves.call("migrate", pids[1], second.address)
         supervisors = list(set(map(supervisor_of, pids)))

@@ -1,5 +1,7 @@
 """What shells, batch systems and the C library put around a job, and a save has to keep."""
 import os
+import pathlib
+import shutil
 import signal
 
 from context import supervisor_of
@@ -9,7 +11,7 @@ from saving import Saves
 # The creator of a semaphore maps it under a temporary name, and the second program under its real one.
 SEMAPHORE = """import subprocess
 libc.sem_open.restype = ctypes.c_void_p
-name = b"/omxsup-test-%d" % os.getpid()
+name = b"/save-test-%d" % os.getpid()
 semaphore = ctypes.c_void_p(libc.sem_open(name, os.O_CREAT, 0o600, 0))
 poster = subprocess.Popen([sys.executable, "-S", "-c", f'''import ctypes
 libc = ctypes.CDLL(None); libc.sem_open.restype = ctypes.c_void_p
@@ -57,6 +59,26 @@ def case_a_save_warns_of_input_that_it_leaves_behind(ctx):
     os.write(saves.ready(job).stdin.fileno(), b"unread\n")
     saves.call("save", "--exit", job.pid, saves.file, err="standard input is a pipe from outside with unread data")
     saves.ends(job, -signal.SIGKILL)
+    saves.save_and_end(saves.answerer())
+    saves.ends(saves.restore(before=["sh", "-c", 'exec "$@" </dev/null', "sh"]), 7, err="standard input was a pipe")
+
+
+def case_a_restore_brings_back_shared_memory_and_the_directory_of_a_socket(ctx):
+    saves = Saves(ctx)
+    segment = pathlib.Path(f"/dev/shm/save-test-{os.getpid()}")
+    job = saves.answerer(f"fd = os.open('{segment}', os.O_CREAT | os.O_RDWR); os.pwrite(fd, b'7', 32 << 20)\n"
+                         "memory = mmap.mmap(fd, 0); os.mkdir('own'); name = os.path.abspath('own/socket')\n"
+                         "listener = socket.socket(socket.AF_UNIX); listener.bind(name); listener.listen()", "--home")
+    saves.save_and_end(job)
+    segment.unlink()
+    shutil.rmtree(saves.work / "own")
+    job = saves.restore()
+    saves.answers(job, "memory[-1:], socket.socket(socket.AF_UNIX).connect_ex(name)", (b"7", 0))
+    saves.finish(job)
+    job = saves.answerer(f"file = open('{segment}')")
+    saves.call("save", job.pid, saves.file, err=f"a restore needs {segment}, which a reboot deletes")
+    saves.finish(job)
+    segment.unlink()
 
 
 def case_a_save_leaves_sparse_shared_memory_sparse(ctx):
