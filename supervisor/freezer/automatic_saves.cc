@@ -92,10 +92,17 @@ void AutomaticSaves::give_up(std::string_view reason) {
 }
 
 void AutomaticSaves::stop(DeputyProcess& p) {
-    if (p.state.is_remote() && !p.homecoming && session_.is_up())
+    if (p.state.is_remote() && !p.homecoming && !p.departure && session_.is_up() &&
+        stopped_guests_.insert(p.pid).second)
         link_.send(FrameType::freeze, 0, FreezeFrame{p.pid, true});
     for (auto& [tid, each] : p.threads)
         if (each->call.is_at_home() && !each->to_stop) each->asleep = asleep(tid), interrupt(*each);
+}
+
+void AutomaticSaves::release_guest(HomePid pid) {
+    const auto* p = stopped_guests_.erase(pid) ? table_.process(pid) : nullptr;
+    if (p && p->state.is_remote() && !p->stopped && session_.is_up())
+        link_.send(FrameType::freeze, 0, FreezeFrame{pid, false});
 }
 
 bool AutomaticSaves::holds_back(const DeputyThread& t, const siginfo_t& info) {
@@ -155,6 +162,9 @@ void AutomaticSaves::on_notice(SaveNotice notice) {
     if (notice == SaveNotice::saved && std::exchange(awaits_freeze_, false) && is_on())
         return tell_leader(SaveNotice::save_now);
     on_frozen();
+    // Others may die of their signals before the command has taken its own.
+    if (passing_.contains({setup_.command, SIGTERM}) || passing_.contains({setup_.command, SIGHUP}))
+        tell_leader(SaveNotice::command_ends);
     if (std::exchange(is_end_deferred_, false)) end_supervisor_();
 }
 
@@ -162,9 +172,7 @@ void AutomaticSaves::on_frozen() {
     awaits_freeze_ = is_between_tries_ = false;
     for (const auto& [signal, process] : std::exchange(held_, {})) {
         if (process.is_alive() && kill(process.pid.value, signal.second) == 0) passing_.insert(signal);
-        // The save has failed before it came home.
-        if (const auto* p = table_.process(signal.first); p && p->state.is_remote() && !p->stopped && session_.is_up())
-            link_.send(FrameType::freeze, 0, FreezeFrame{p->pid, false});
+        release_guest(signal.first);
     }
 }
 

@@ -33,6 +33,8 @@ public:
     bool holds_back(const DeputyThread&, const siginfo_t&);
     // With pid 0, of any process. Such a process stops at once, since its pipes and its terminal are about to fail.
     [[nodiscard]] bool holds_signal_of(HomePid) const;
+    // Once it has been called home, its node stops it. A program that is still being loaded has to run for that.
+    void release_guest(HomePid);
     // True if a signal that tells the supervisor to exit has to wait for a save.
     bool defers_end();
     void on_notice(SaveNotice);
@@ -67,6 +69,7 @@ private:
 
     std::map<Signal, KnownProcess> held_;
     std::set<Signal> passing_;
+    std::set<HomePid> stopped_guests_;
     RecentExits exits_;  // For the time before it has a row.
     bool is_between_tries_ = false, awaits_freeze_ = false, is_end_deferred_ = false, is_command_ending_ = false;
     Alarm timer_;

@@ -89,6 +89,7 @@ bool JobFreezer::waits_to_begin(const DeputyProcess& p) const {
 }
 
 JobFreezer::Wait JobFreezer::gather(DeputyProcess& p) {
+    if (recalled_.contains(p.pid)) automatic_.release_guest(p.pid);
     if (p.state.is_ending() || p.state.is_to_detach()) return "it is about to end, or to be detached";
     if (p.departure && recalled_.insert(p.pid).second) return outgoing_.stay(p, Cause::saved), "it stays at home";
     if (p.state.is_remote() && !p.state.is_held_at_exec() && !p.state.is_handing_over()) {

@@ -85,6 +85,21 @@ def case_a_process_that_is_sent_home_or_under_a_nested_run_is_saved_alive(ctx):
         expect_saved_with_child(saves, job)
 
 
+def case_programs_that_start_on_a_node_are_saved_at_any_moment(ctx):
+    saves = Saves(ctx)
+    worker = "until [ -e stop ]; do /bin/true || echo failed >&2; echo; done"
+    job = saves.start("run", *saves.on_node(), "--save-to", saves.file, "--", "sh", "-c",
+                      f"{worker} & {worker} & {worker}; wait", start_new_session=True)
+    for _ in range(6):
+        for _ in range(100):
+            saves.line_of(job)
+        os.killpg(job.pid, signal.SIGTERM)
+        is_ended(saves, job, -signal.SIGKILL, err=QUIET)
+        job = saves.restore(*saves.on_node(), start_new_session=True)
+    saves.write("stop", "")
+    saves.ends(job, 0, err=QUIET)
+
+
 def close_output(job):
     with open(os.devnull) as nothing:
         os.dup2(nothing.fileno(), job.stdout.fileno())
