@@ -79,7 +79,7 @@ foreach script : scripts
   endforeach
 endforeach
 
-list_cases = '''cd "$0" && sed -n 's/^def case_\([a-z_]*\).*/\1/p' *.py'''
+list_cases = '''cd "$0" && sed -n 's/^def case_\([a-z0-9_]*\).*/\1/p' *.py'''
 cases = run_command('sh', '-c', list_cases, here / 'integration', check: true).stdout().split()
 list_cases = '''cd "$0" && awk -F'[ (]' '/^def / { name = $2 } /ctx.user.(uid|name)/ { print name }' *.py'''
 cases_that_ask_for_the_user = run_command('sh', '-c', list_cases, here / 'integration', check: true).stdout().split()

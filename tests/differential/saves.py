@@ -42,6 +42,8 @@ def documented_reason(play, said):
             return "a pipe to the outside" if link.is_fifo() else "a deleted file that the outsider has"
         if re.search("cannot be|could not be", what) and not may_open_again(play, link):
             return "a file that cannot be opened again"
+        if "an overlay that is being listed" in what and play.settings["place"] == "overlayfs":
+            return "a listing on overlayfs"
     raise Fault("refusal", said)
 
 

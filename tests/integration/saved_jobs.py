@@ -234,8 +234,11 @@ def case_a_restored_job_has_the_terminal_of_restore(ctx):
     play(terminal, ("", "Killed"))
     terminal.close()
     terminal = Terminal(ctx.stage, shell)
-    play(terminal, ("", PROMPT), (f"{ctx.stage.omxsup} restore {saves.file}\nthree\n", "got THREE True"),
-         ("\x03", "interrupted"), ("\x1a", "Stopped"), ("", PROMPT), ("echo $((6 * 7))\n", "42"),
+    play(terminal, ("", PROMPT), (f"{ctx.stage.omxsup} restore {saves.file}\nthree\n", "got THREE True"))
+    # Python would put off a ^C that comes just before its read.
+    [reader] = [pid for pid in processes.descendants(terminal.pid) if processes.name_of(pid) == "python3"]
+    await_value(lambda: processes.describe(reader), lambda state: "syscall=0 " in state, "its next read")
+    play(terminal, ("\x03", "interrupted"), ("\x1a", "Stopped"), ("", PROMPT), ("echo $((6 * 7))\n", "42"),
          ("fg; echo status $?\nfour\n", "got FOUR True"), ("\x04", "status 7"))
     terminal.close()
 
