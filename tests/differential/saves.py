@@ -36,6 +36,8 @@ def documented_reason(play, said):
     """The row of docs/reference/saving.md that the refusal names, provided that it is true of the job."""
     if play.settings["container"] != "none" and re.search("as in a container|is pid 1|has another user", said):
         return "a container"
+    if re.search(rf"/dev/shm/sem\..* is shared with process {play.actors[OUTSIDER].pid},", said):
+        return "a semaphore that the outsider has"
     if about := ABOUT_A_DESCRIPTOR.search(said):
         link, what = pathlib.Path(f"/proc/{about[1]}/fd/{about[2]}"), about[3]
         if "outside the job" in what and is_open_in(play.actors[OUTSIDER].pid, link):
@@ -44,6 +46,8 @@ def documented_reason(play, said):
             return "a file that cannot be opened again"
         if "an overlay that is being listed" in what and play.settings["place"] == "overlayfs":
             return "a listing on overlayfs"
+        if "out of reach" in what and play.settings["place"] == "fuse" and not link.exists():
+            return "a deleted file that its server has forgotten"
     raise Fault("refusal", said)
 
 
