@@ -89,11 +89,12 @@ def case_a_restored_job_moves_and_is_saved_again(ctx):
     with mortal_cluster(ctx, lab7=()) as site:
         job = saves.ready(site.run("--name=sweep", "--", *PYTHON, "-c", ANSWERS, CLOCKS))
         first_pid, [first] = job.pid, site.cluster.json("jobs")
-        for _ in range(2):
+        # Before a restore, `migrate PID home` detaches the process, whose CPU clocks then lose the node's part.
+        for question in "bool(ticks()), os.getpid()", "ticks(), os.getpid()":
             [pid] = await_value(site.rows, lambda rows: len(rows) == 1, "the process to be listed")
             for place in "lab7", "home", "lab7":
                 site.cluster.omxsup("migrate", pid, place)
-                saves.answers(job, "ticks(), os.getpid()", (True, first_pid))
+                saves.answers(job, question, (True, first_pid))
             site.cluster.omxsup("save", "--exit", "sweep", saves.file)
             saves.ends(job, -signal.SIGKILL, err=QUIET)
             await_value(lambda: site.cluster.json("jobs", first["id"])["state"], "saved".__eq__, "the job's record")
