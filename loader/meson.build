@@ -61,7 +61,7 @@ loader_sources = [
   'os/memory_left.cc', 'os/scheduling.cc', 'os/task_stat.cc', 'os/task_status.cc', 'os/vdso_symbols.cc',
   'image/cpu_timers.cc', 'image/image.cc', 'image/remote_regions.cc', 'image/image_check.cc', 'image/protection_keys.cc', 'image/thread_state.cc',
   'image/cpu_needs.cc', 'image/hard_limits.cc', 'image/region_calls.cc', 'image/signal_vectors.cc', 'image/vector_state.cc',
-  'procfs/core_limit.cc', 'procfs/maps.cc', 'procfs/proc_files.cc', 'procfs/warm_up.cc',
+  'procfs/core_limit.cc', 'procfs/mapped_file_id.cc', 'procfs/maps.cc', 'procfs/proc_files.cc', 'procfs/warm_up.cc',
   'tracing/asleep.cc', 'tracing/breakpoint.cc', 'tracing/call_injector.cc',
   'tracing/next_stop.cc', 'tracing/resumed_call.cc', 'tracing/tracee.cc',
   'pages/checkpoint_digests.cc', 'pages/family.cc', 'pages/staged_digests.cc', 'pages/staging.cc', 'pages/write_tracker.cc',
@@ -70,7 +70,7 @@ loader_sources = [
   'vdso/leave_vdsos.cc', 'vdso/node_vdso.cc', 'vdso/our_vdso.cc', 'vdso/rest_call.cc', 'vdso/vdso_detours.cc',
   'dump/capture.cc', 'dump/handler_frames.cc',
   'dump/common_files.cc', 'dump/guest_capture.cc', 'dump/held_files.cc', 'dump/home_capture.cc',
-  'dump/mapped_files.cc', 'dump/original_files.cc', 'dump/own_pages.cc', 'dump/proc_view.cc',
+  'dump/mapped_files.cc', 'dump/mapping_locks.cc', 'dump/original_files.cc', 'dump/own_pages.cc', 'dump/proc_view.cc',
   'restore/island_file.cc', 'restore/plan_writer.cc', 'restore/restore.cc', 'restore/signal_frame.cc',
 ]
 # Each folder is compiled as one unit (docs/internals/architecture.md).

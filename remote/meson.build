@@ -8,7 +8,7 @@ remote_sources = [
   'peers/dialer.cc', 'peers/peer_links.cc',
   'process/filter.cc', 'process/guest.cc', 'process/guest_injector.cc', 'process/guest_process_memory.cc',
   'process/island_state.cc', 'process/listener.cc', 'process/mask_gates.cc', 'process/stop_signals.cc',
-  'process/stub.cc', 'process/cpu_difference.cc', 'process/cpu_numbering.cc', 'process/guest_priority.cc',
+  'process/rest_of_transfer.cc', 'process/stub.cc', 'process/cpu_difference.cc', 'process/cpu_numbering.cc', 'process/guest_priority.cc',
   'session/absent_home.cc', 'session/home_session.cc', 'session/one_way_calls.cc', 'session/secure_rejoins.cc',
   'pieces/piece_cache.cc', 'pieces/piece_memory.cc', 'pieces/piece_reader.cc', 'pieces/piece_store.cc',
   'pieces/piece_server.cc', 'pieces/source_links.cc',

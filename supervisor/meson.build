@@ -51,7 +51,7 @@ supervisor_sources = [
   'wide/outside_servers.cc', 'wide/pool_commands.cc', 'wide/wide_programs.cc', 'wide/widening.cc',
   'families/family_store.cc', 'families/family_stores.cc', 'families/inherited_pages.cc',
   'mpi/launch_files.cc', 'mpi/mpi_launch.cc', 'mpi/mpi_programs.cc', 'mpi/mpi_symbols.cc', 'mpi/mpi_variables.cc',
-  'repeats/file_calls.cc', 'repeats/progress_outputs.cc', 'repeats/repeats.cc',
+  'repeats/file_calls.cc', 'repeats/input_files.cc', 'repeats/progress_outputs.cc', 'repeats/repeats.cc',
   'protection/locked_pages.cc', 'protection/repeat_rules.cc', 'recovery/unshared_memory.cc',
   'protection/call_classes.cc', 'protection/call_guard.cc', 'protection/carried_calls.cc', 'protection/checkpoint.cc',
   'protection/file_changes.cc', 'protection/held_output.cc', 'protection/machine_ledger.cc', 'protection/page_store.cc',

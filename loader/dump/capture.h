@@ -1,7 +1,7 @@
 // Taking the image of a stopped process at home.
 #pragma once
 #include "loader/image/image.h"
-#include "loader/procfs/maps.h"
+#include "loader/procfs/mapped_file_id.h"
 #include "protocol/base/unique_fd.h"
 #include <functional>
 #include <map>
@@ -12,14 +12,14 @@ namespace omx {
 // A file that the image maps, opened read-only on the very inode that is mapped; the callee keeps it and gives its key.
 using FileRegistrar = std::function<Result<FileKey>(UniqueFd file, const std::string& path)>;
 
-// The mapped files that only a file server could find, by their identity in /proc/PID/maps. A registrar gets a served
-// one as an O_PATH descriptor.
+// The mapped files that only a file server could find. A registrar gets a served one as
+// an O_PATH descriptor.
 struct FoundFile {
     std::shared_ptr<UniqueFd> path;
     bool is_served = false;
     bool is_steady = false;            // No process of this machine can write to it.
 };
-using FoundFiles = std::map<FileId, FoundFile>;
+using FoundFiles = std::map<MappedFileId, FoundFile>;
 
 // Captures `pid`, which is in a ptrace stop right after a successful execve (system-call-exit stop), with one thread.
 // Reads /proc/PID/{maps,pagemap,mem,stat,status,auxv,comm}. Nothing in the process changes.

@@ -60,7 +60,8 @@ std::vector<std::string> descriptors_on(const std::string& process, const MapsEn
 bool is_known_to_stat(const ProcDir& process, const MapsEntry& e) {
     struct stat st;
     if (MountView mounts(HomeTid(process.pid().value)); !e.path.starts_with(kMemfd))
-        return stat_local_file(process.path() + "/" + directory_of(e), st, mounts) && st.st_dev == e.id().device;
+        return mounts.of_device(e.id().device).system.has_unique_inodes &&
+               stat_local_file(process.path() + "/" + directory_of(e), st, mounts) && st.st_dev == e.id().device;
     UniqueFd memfd(memfd_create("", MFD_CLOEXEC));                  // one of huge pages is on another device
     return memfd && fstat(memfd.get(), &st) == 0 && st.st_dev == e.id().device;
 }
@@ -69,15 +70,16 @@ bool is_known_to_stat(const ProcDir& process, const MapsEntry& e) {
 
 UniqueFd open_common_file(const ProcDir& process, const MapsEntry& e, int access, const FoundFile* found) {
     std::vector<std::string> names{"root" + e.path, fmt::format("map_files/{:x}-{:x}", e.start, e.end)};
-    if (is_deleted(e)) {
-        std::ranges::copy(other_names(process, e), std::back_inserter(names));
-        std::ranges::copy(descriptors_on(process.path(), e), std::back_inserter(names));
-    }
+    if (is_deleted(e)) std::ranges::copy(descriptors_on(process.path(), e), std::back_inserter(names));
     for (auto& name : names) name = process.path() + "/" + name;
     if (found) names.push_back(fmt::format("/proc/self/fd/{}", found->path->get()));
     MountView mounts(HomeTid(process.pid().value));
     for (auto& name : names)
         if (auto file = open_local_file(name, access, mounts); file && is_mapped_there(file.get(), e)) return file;
+    if (!is_deleted(e)) return {};
+    // Within its own directory the inode number tells a file.
+    for (auto& name : other_names(process, e))
+        if (auto file = open_local_file(process.path() + "/" + name, access, mounts); file && may_be_mapped_there(file.get(), e)) return file;
     return {};
 }
 
@@ -115,7 +117,7 @@ bool Others::have_no_part_in(const MapsEntry& e, const ProcDir& process, int fil
     return !open_->contains(e.id()) && !who_maps(e);
 }
 
-const std::string& Others::obstacle_to(FileId id, const std::function<std::string()>& find) {
+const std::string& Others::obstacle_to(const MappedFileId& id, const std::function<std::string()>& find) {
     auto [obstacle, is_new] = obstacles_.try_emplace(id);
     if (is_new) obstacle->second = find();
     return obstacle->second;

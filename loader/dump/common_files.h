@@ -25,13 +25,13 @@ public:
     bool have_no_part_in(const MapsEntry&, const ProcDir&, int file);
     // Why the processes that stand still cannot have this file to themselves. Only the first of them calls `find`: if
     // they decided differently, they would no longer share it.
-    const std::string& obstacle_to(FileId, const std::function<std::string()>& find);
+    const std::string& obstacle_to(const MappedFileId&, const std::function<std::string()>& find);
 
 private:
     std::vector<HomePid> these_;
     std::optional<std::map<FileId, HomePid>> mapped_;
     std::optional<std::set<FileId>> open_;
-    std::map<FileId, std::string> obstacles_;
+    std::map<MappedFileId, std::string> obstacles_;
 };
 
 // What processes have in common by it can't be on two machines, as long as one of them may write there.

@@ -3,6 +3,7 @@
 #include "loader/dump/common_files.h"
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/held_files.h"
+#include "loader/dump/mapping_locks.h"
 #include "loader/image/image_check.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/os/mount_kinds.h"
@@ -68,6 +69,13 @@ public:
         for (auto& other : others_) image.files.push_back(other.key);
     }
 
+    // Otherwise home keeps an open file for the mapping. Not after finish.
+    bool is_copied(const MapsEntry& e) const {
+        auto& regions = capture_.image.regions;
+        auto g = std::ranges::lower_bound(regions, e.start, {}, &Region::start);
+        return g->kind == RegionKind::shared_anonymous ? !is_shared_anonymous(e) : g->file < kOthers;
+    }
+
 private:
     void keep(const MapsEntry& e) {
         if (e.end <= kUserEnd) capture_.kept.push_back({e.start, e.end});
@@ -93,25 +101,33 @@ private:
         return add(g, RegionKind::anonymous);
     }
 
-    // A file that can't be opened travels as memory: all that is mapped of it, touched or not.
+    // Of a file that can't be opened all that is mapped travels, touched or not: code as memory, and data as a file of its own.
     Status add_file(const MapsEntry& e, Region g) {
         auto use = files_.use(e);
         if (!use) return std::unexpected(use.error());
         if (use->index < 0 && e.end - e.start > kFetchedAhead) return stays(e, "is of a big file that can't be opened again");
-        if (use->index < 0) return add(g, RegionKind::anonymous, true);
+        if (use->index < 0 && ((e.prot & PROT_EXEC) || is_system_path(e.path) || e.path == "/dev/zero"))
+            return add(g, RegionKind::anonymous, true);
+        if (use->index < 0) {
+            auto copy = files_.use_copy_of(e);
+            if (!copy) return std::unexpected(copy.error());
+            g.file = copy->index;
+            return add(g, RegionKind::file);
+        }
         g.file = use->index, g.file_offset = e.offset;
         return add(g, RegionKind::file);
     }
 
-    struct Other { FileId id; bool read_only; FileKey key; };
+    struct Other { MappedFileId id; bool read_only; FileKey key; };
 
     // What is mapped shared and can change. True: it is new.
     bool find_other(const MapsEntry& e, Region& g) {
         bool read_only = e.traits & trait::never_written;
-        auto known = std::ranges::find_if(others_, [&](auto& o) { return o.id == e.id() && o.read_only == read_only; });
+        auto id = files_.id_of(e);
+        auto known = std::ranges::find_if(others_, [&](auto& o) { return o.id == id && o.read_only == read_only; });
         bool is_new = known == others_.end();
         g.file = kOthers + static_cast<int32_t>(known - others_.begin()), g.file_offset = e.offset;
-        if (is_new) others_.push_back({e.id(), read_only, {}});
+        if (is_new) others_.push_back({id, read_only, {}});
         return is_new;
     }
 
@@ -157,7 +173,7 @@ private:
         if (becomes_remote(e)) return add_remote(g);
         if (everybody_else_.have_no_part_in(e, process_, file.get())) return add_memory_to_share(e, g);
         if (!file) return stays(e, "is shared, of something that can't be opened again");
-        auto obstacle = everybody_else_.obstacle_to(e.id(), [&] { return rules_.why_not_exclusive(file.get()); });
+        auto obstacle = everybody_else_.obstacle_to(files_.id_of(e), [&] { return rules_.why_not_exclusive(file.get()); });
         if (!obstacle.empty()) return may_be_remote(e) ? add_remote(g) : fail(obstacle);
         if (find_other(e, g)) capture_.common.push_back({others_.size() - 1, std::move(file), !read_only});
         return add(g, RegionKind::shared_file);
@@ -243,6 +259,7 @@ Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegis
     HomeRegions regions(capture, *process, others, registrar, found, rules, ours);
     for (const auto& e : *maps) OMX_TRY(regions.add(e));
     if (!capture.vdso) return fail(std::string(kNoVdso));
+    OMX_TRY(check_mapping_locks(*maps, [&](const MapsEntry& e) { return regions.is_copied(e); }));
     regions.finish();
     return capture;
 }

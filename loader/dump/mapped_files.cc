@@ -3,45 +3,9 @@
 #include "loader/os/access_time.h"
 #include "loader/os/local_files.h"
 #include <fcntl.h>
-#include <fstream>
-#include <sstream>
 #include <sys/mman.h>
-#include <sys/stat.h>
-#include <sys/sysmacros.h>
 
 namespace omx {
-namespace {
-
-// On btrfs and overlay file systems stat and maps name different devices (and inodes) for one file. Then map a page
-// of it ourselves and compare what our own maps say: the same kernel code wrote both.
-bool maps_like(int fd, const MapsEntry& e) {
-    void* page = ::mmap(nullptr, kPage, PROT_READ, MAP_PRIVATE, fd, 0);
-    if (page == MAP_FAILED) return false;
-    std::ostringstream text;
-    text << std::ifstream("/proc/self/maps").rdbuf();
-    ::munmap(page, kPage);
-    auto own = parse_maps(text.str());
-    if (!own) return false;
-    for (const auto& o : *own)
-        if (o.start <= reinterpret_cast<uint64_t>(page) && reinterpret_cast<uint64_t>(page) < o.end)
-            return o.inode == e.inode && o.dev_major == e.dev_major && o.dev_minor == e.dev_minor;
-    return false;
-}
-
-bool stats_like(int fd, const MapsEntry& e) {
-    struct stat s;
-    return ::fstat(fd, &s) == 0 && S_ISREG(s.st_mode) && s.st_ino == e.inode && major(s.st_dev) == e.dev_major &&
-           minor(s.st_dev) == e.dev_minor;
-}
-
-bool is_regular(int fd) {
-    struct stat s;
-    return ::fstat(fd, &s) == 0 && S_ISREG(s.st_mode);
-}
-
-}  // namespace
-
-bool is_mapped_there(int fd, const MapsEntry& e) { return stats_like(fd, e) || (is_regular(fd) && maps_like(fd, e)); }
 
 // Three ways to one inode: by its path (in the process's own root), the program by its link even if it was deleted or
 // replaced, and the kernel's link per mapping, which finds every file but is only for the privileged.
@@ -49,8 +13,8 @@ std::vector<std::string> ways_to_mapped_file(const MapsEntry& e) {
     return {"root" + e.path, "exe", fmt::format("map_files/{:x}-{:x}", e.start, e.end)};
 }
 
-const FoundFile* MappedFiles::found(const MapsEntry& e) const {
-    auto file = found_.find(e.id());
+const FoundFile* MappedFiles::found(const MapsEntry& e) {
+    auto file = found_.find(id_of(e));
     return file == found_.end() ? nullptr : &file->second;
 }
 
@@ -62,21 +26,38 @@ UniqueFd MappedFiles::open(const MapsEntry& e) {
     auto ways = ways_to_mapped_file(e);
     for (auto& way : ways) way = process_.path() + "/" + way;
     if (found(e)) ways = {fmt::format("/proc/self/fd/{}", found(e)->path->get())};
-    std::vector<UniqueFd> others;
     for (const auto& way : ways) {
         auto fd = open_local_file(way, O_RDONLY, mounts_);
         if (!fd) continue;
         keep_access_time(fd.get());
-        if (stats_like(fd.get(), e)) return fd;
-        others.push_back(std::move(fd));
+        if (is_mapped_there(fd.get(), e)) return fd;
     }
-    for (auto& fd : others)
-        if (is_regular(fd.get()) && maps_like(fd.get(), e)) return std::move(fd);
     return {};
 }
 
+// As memory, the mapping would show zeroes after MADV_DONTNEED. The copy ends where the file does.
+Result<MappedFiles::Use> MappedFiles::use_copy_of(const MapsEntry& e) {
+    UniqueFd memory(::open((process_.path() + "/mem").c_str(), O_RDONLY | O_CLOEXEC));
+    UniqueFd copy(memfd_create("omxsup-copy", MFD_CLOEXEC));
+    if (!memory || !copy) return fail_errno(e.path);
+    Bytes piece(256 << 10);
+    for (uint64_t at = e.start; at < e.end;) {
+        auto bytes = pread(memory.get(), piece.data(), std::min<uint64_t>(piece.size(), e.end - at), static_cast<off_t>(at));
+        if (bytes <= 0) break;
+        if (write(copy.get(), piece.data(), static_cast<size_t>(bytes)) != bytes) return fail_errno(e.path);
+        at += static_cast<uint64_t>(bytes);
+    }
+    UniqueFd reader(::open(fmt::format("/proc/self/fd/{}", copy.get()).c_str(), O_RDONLY | O_CLOEXEC));
+    if (!reader) return fail_errno(e.path);
+    copy.reset();
+    auto key = registrar_(std::move(reader), e.path);
+    if (!key) return std::unexpected(key.error());
+    keys_.push_back(*key);
+    return Use{static_cast<int32_t>(keys_.size() - 1)};
+}
+
 Result<MappedFiles::Use> MappedFiles::use(const MapsEntry& e) {
-    auto [at, is_new] = known_.try_emplace({makedev(e.dev_major, e.dev_minor), e.inode});
+    auto [at, is_new] = known_.try_emplace(id_of(e));
     Known& known = at->second;
     if (!is_new) return known.use;
     UniqueFd fd;

@@ -8,9 +8,6 @@
 
 namespace omx {
 
-// Whether this open file is the one behind that mapping.
-bool is_mapped_there(int fd, const MapsEntry&);
-
 // Paths below /proc/PID that may lead to it.
 std::vector<std::string> ways_to_mapped_file(const MapsEntry&);
 
@@ -23,9 +20,12 @@ public:
     // so that its contents must travel as memory. A served file has no `fd`.
     struct Use { int32_t index = -1; int fd = -1; };
     Result<Use> use(const MapsEntry&);
+    // For one whose file can't be opened: a new file with what the mapping shows now, from offset 0.
+    Result<Use> use_copy_of(const MapsEntry&);
     bool is_served(const MapsEntry&);
     // Null if no file server was needed for it, or if that has not found it.
-    const FoundFile* found(const MapsEntry&) const;
+    const FoundFile* found(const MapsEntry&);
+    MappedFileId id_of(const MapsEntry& e) { return MappedFileId::of(e, mounts_); }
     OriginalFiles& originals() { return originals_; }
     std::vector<FileKey> take_keys() { return std::move(keys_); }
 
@@ -37,7 +37,7 @@ private:
     const FoundFiles& found_;
     MountView mounts_;
     OriginalFiles originals_;
-    std::map<std::pair<uint64_t, uint64_t>, Known> known_;     // by device and inode of the map
+    std::map<MappedFileId, Known> known_;
     std::vector<FileKey> keys_;
 };
 

@@ -165,6 +165,29 @@ bool stat_local_file(const std::string& path, struct stat& facts, MountView& mou
     return found && fstat(found.get(), &facts) == 0;
 }
 
+// Before Linux 6.10 even O_PATH raises an event, so only the directory is opened where no link is in the way.
+bool stat_without_event(const std::string& path, struct stat& facts, MountView& mounts) {
+    auto name = path.rfind('/') + 1;
+    auto directory = find_local_file(path.substr(0, name), mounts);
+    if (directory && own_automounts().manages(directory.get(), &path[name]))
+        return stat_local_file(path, facts, mounts);
+    struct statx found{};
+    constexpr int kFlags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
+    if (!directory || statx(directory.get(), &path[name], kFlags, STATX_TYPE | STATX_MNT_ID, &found) < 0) return false;
+    if (S_ISLNK(found.stx_mode) || mounts.of_file(found).is_served) return stat_local_file(path, facts, mounts);
+    return fstatat(directory.get(), &path[name], &facts, kFlags) == 0;
+}
+
+bool stat_from_cache(const std::string& path, struct stat& facts) {
+    constexpr std::string_view kRoot = "/root/";
+    const auto inner = path.starts_with("/proc/") ? path.find(kRoot) : std::string::npos;
+    MountView mounts;
+    auto root = inner == std::string::npos ? UniqueFd(open("/", kPathOnly))
+                                           : find_local_file(path.substr(0, inner + kRoot.size()), mounts);
+    auto found = find_in_cache(root.get(), inner == std::string::npos ? path : path.substr(inner + kRoot.size()));
+    return found && cached_stat(found.get(), facts);
+}
+
 bool is_local_path(const std::string& path) {
     MountView mounts;
     return find_local_file(path, mounts) || errno != kServed;

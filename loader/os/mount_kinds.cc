@@ -188,6 +188,8 @@ MountKind MountView::of_device(dev_t device) {
     return noted(kind ? *kind : foreign().by_device(device).value_or(MountKind()));
 }
 
+bool is_on_our_mount(const struct statx& facts) { return own_mounts().by_id(facts.stx_mnt_id).has_value(); }
+
 MountKind MountView::of_file(const struct statx& facts) {
     if (is_internal(device_in(facts))) return kLocalMount;
     const auto& ours = own_mounts();

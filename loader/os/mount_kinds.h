@@ -62,6 +62,9 @@ private:
     std::optional<MountKinds> foreign_;
 };
 
+// Whether a file lies on a mount of our own namespace, by a result of cached_statx.
+bool is_on_our_mount(const struct statx&);
+
 // Whether this process has ever met a served mount or another mount namespace.
 bool has_seen_file_servers();
 

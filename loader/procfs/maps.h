@@ -26,6 +26,7 @@ struct MapsEntry {
     std::string path;
     uint32_t traits = 0;  // see image.h; of /proc/PID/smaps only
 
+    // Two files may show the same numbers here (mapped_file_id.h).
     FileId id() const { return {makedev(dev_major, dev_minor), inode}; }
     // What every kernel maps by itself, and means nothing elsewhere: its vDSO, and what that reads.
     bool is_vdso() const { return path == "[vdso]"; }

@@ -32,11 +32,12 @@ bool fits_at_home(const TaskRequest& request, const Rivals& rivals, const JobMem
 }
 
 // An earlier run may have had a much larger input, and a lone run with other arguments may be the `stop` command of a
-// server. It waits just long enough to see whether it is the beginning of a burst.
+// server. It waits just long enough to see whether it is the beginning of a burst. Only a wide job starts more tasks
+// than it would natively, so no other job's task waits for a guess.
 bool is_size_trusted(const TaskRequest& request, const Rivals& rivals, bool has_company, double waited_s) {
-    constexpr double kBurstS = 0.1, kWideBurstS = 2;
-    if (request.is_stated || rivals.has_twin) return true;
-    return rivals.siblings > 0 && (has_company || waited_s < (request.is_wide ? kWideBurstS : kBurstS));
+    constexpr double kBurstS = 2;
+    if (request.is_stated) return true;
+    return request.is_wide && (rivals.has_twin || (rivals.siblings > 0 && (has_company || waited_s < kBurstS)));
 }
 
 // Only tasks that sleep can be waiting for one that is held. A sleep for a set time ends by itself, but may be a poll.

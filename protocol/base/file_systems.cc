@@ -21,12 +21,19 @@ constexpr FileSystem kDisk{.place = Place::local,
                            .leases = Leases::all_writers,
                            .notifies = true,
                            .has_stable_offsets = true,
-                           .has_one_page_cache = true};
+                           .has_one_page_cache = true,
+                           .has_unique_inodes = true};
+constexpr FileSystem kBtrfs = [] {
+    auto btrfs = kDisk;
+    btrfs.has_unique_inodes = false;
+    return btrfs;
+}();
 constexpr FileSystem kTmpfs{.place = Place::local,
                             .stamps = Stamps::writes,
                             .leases = Leases::all_writers,
                             .notifies = true,
-                            .has_one_page_cache = true};
+                            .has_one_page_cache = true,
+                            .has_unique_inodes = true};
 constexpr FileSystem kOverlay{.place = Place::local,
                               .stamps = Stamps::stores,
                               .leases = Leases::descriptors,
@@ -37,7 +44,8 @@ constexpr FileSystem kImage{.place = Place::local,
                             .stamps = Stamps::immutable,
                             .leases = Leases::all_writers,
                             .notifies = true,
-                            .has_stable_offsets = true};
+                            .has_stable_offsets = true,
+                            .has_unique_inodes = true};
 // A rollback or a receive changes a mounted ZFS dataset without an event.
 constexpr FileSystem kOtherDisk{.place = Place::local, .stamps = Stamps::stores, .leases = Leases::all_writers};
 constexpr FileSystem kOnlyLocal{.place = Place::local};
@@ -56,7 +64,7 @@ constexpr auto kFileSystems = std::to_array<FileSystemRow>({
     {"ext3", EXT4_SUPER_MAGIC, kDisk},
     {"ext2", EXT4_SUPER_MAGIC, kDisk},
     {"xfs", XFS_SUPER_MAGIC, kDisk},
-    {"btrfs", BTRFS_SUPER_MAGIC, kDisk},
+    {"btrfs", BTRFS_SUPER_MAGIC, kBtrfs},
     {"f2fs", F2FS_SUPER_MAGIC, kDisk},
     {"tmpfs", TMPFS_MAGIC, kTmpfs},
     {"overlay", OVERLAYFS_SUPER_MAGIC, kOverlay},

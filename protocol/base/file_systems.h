@@ -34,6 +34,8 @@ struct FileSystem {
     bool copies_up = false;
     // Reads, writes and shared mappings of a writable file use the same pages.
     bool has_one_page_cache = false;
+    // No two files show the same device and inode in /proc/PID/maps. Subvolumes and layers repeat inode numbers.
+    bool has_unique_inodes = false;
 
     // Whether a regular file holds what was written to it, and nothing else.
     [[nodiscard]] bool has_ordinary_files() const { return stamps != Stamps::unknown; }
@@ -47,6 +49,9 @@ FileSystem file_system_named(std::string_view name);
 FileSystem file_system_of(int fd);
 // Whether a call on a file of this type may wait for a process or for another machine.
 bool has_file_server(std::string_view name, bool has_block_device);
+
+// Whether it belongs to the operating system, whose files are replaced by upgrades and are no job's data.
+inline bool is_system_path(std::string_view path) { return path.starts_with("/usr/"); }
 
 std::chrono::nanoseconds age_of_change(const struct stat&);
 // False while a further change could get the same ctime, because stamps have the grain of a clock tick or of seconds.

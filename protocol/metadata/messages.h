@@ -113,7 +113,14 @@ struct Release {
     OMX_FIELDS(retired)
 };
 
-using FromNode = std::variant<FetchContent, NoteRead, NoteMapped, Release>;
+// With Feature::open_notes: a guest has opened and closed a file, and its deputy is spared both calls.
+struct NoteOpened {
+    HomeTid tid;
+    PinId pin = 0;
+    OMX_FIELDS(tid, pin)
+};
+
+using FromNode = std::variant<FetchContent, NoteRead, NoteMapped, Release, NoteOpened>;
 
 inline View as_view(std::string_view text) { return std::as_bytes(std::span(text)); }
 inline std::string as_text(View bytes) { return {reinterpret_cast<const char*>(bytes.data()), bytes.size()}; }

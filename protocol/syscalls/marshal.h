@@ -15,8 +15,9 @@
 // n bytes, then the attachment.
 //
 // More than kMaxPayload bytes in one direction don't fit a frame. Reads, writes, sends and receives of more are made
-// shorter (as the kernel itself does beyond 2 GiB): they return a short count, unless the worker makes several of one
-// (remote/syscalls/long_transfers.cc). recvmmsg and sendmmsg handle fewer messages. Any other buffer is laid out up to there, before a
+// shorter (as the kernel itself does beyond 2 GiB): the worker makes several of one on a file
+// (remote/syscalls/long_transfers.cc), and the thread makes the rest on a stream (remote/process/rest_of_transfer.h).
+// recvmmsg and sendmmsg handle fewer messages. Any other buffer is laid out up to there, before a
 // guard page.
 #pragma once
 #include "protocol/wire/frames.h"
@@ -26,6 +27,8 @@
 namespace omx {
 
 constexpr uint64_t kMaxPayload = kMaxFrameBytes - (1u << 20);
+// Whether a transfer with this result may have been made shorter. The headers of its iovecs take some of the room.
+constexpr bool fills_frame(int64_t result) { return kMaxPayload - static_cast<uint64_t>(result) < (64 << 10); }
 
 // ---- on the node ----
 

@@ -29,6 +29,7 @@ enum class Feature : uint32_t {
     compression = 1 << 15,
     live_checkpoints = 1 << 18,
     containers = 1 << 19,
+    open_notes = 1 << 20,
     // These two are not in all(), because each end sets only its own.
     asks_for_limits = 1 << 16,  // Home understands `has_limits`.
     has_limits = 1 << 17,       // The node's hello ends with its hard limits.
@@ -36,7 +37,7 @@ enum class Feature : uint32_t {
 
 struct Features {
     uint32_t bits = 0;
-    static constexpr Features all() { return {8191 | 3 << 14 | 3 << 18}; }
+    static constexpr Features all() { return {8191 | 3 << 14 | 7 << 18}; }
     [[nodiscard]] constexpr bool has(Feature one) const { return bits & static_cast<uint32_t>(one); }
     constexpr void add(Feature one) { bits |= static_cast<uint32_t>(one); }
     constexpr void remove(Feature one) { bits &= ~static_cast<uint32_t>(one); }

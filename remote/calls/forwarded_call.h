@@ -33,6 +33,8 @@ public:
     void leave();
     // The reply to a call that the thread has left. It reaches the thread through its registers.
     void keep_reply(const ReplyHead&);
+    // The thread's registers have it now.
+    void drop_kept_reply() { kept_reply_.reset(); }
     // The call is answered, or its thread is gone. Returns it, or an empty one.
     GuestCall end();
     // The thread has stopped for a migration.

@@ -294,7 +294,8 @@ void Delegations::end_direct_access(HomePid pid, int fd) {
 SharedFd Delegations::file_to_map(const Process& p, int fd, const FileKey& key) {
     const auto* held = find(p.pid, fd);
     if (!held || !held->direct) return nullptr;
-    direct_.note_mapped(held->direct->file.get(), key);
+    const bool is_noted = direct_.note_mapped(held->direct->file.get(), key);
+    if (!is_noted) return nullptr;
     return {held->direct, &held->direct->file};
 }
 

@@ -7,6 +7,7 @@
 #include <sys/syscall.h>
 
 #include "loader/dump/capture.h"
+#include "loader/procfs/mapped_file_id.h"
 #include "protocol/files/requests.h"
 #include "protocol/transport/hang_up.h"
 #include "protocol/transport/pass_socket.h"
@@ -123,13 +124,14 @@ void DirectAccess::count(Delegation& file, int64_t bytes) {
     outbox_.send_now();
 }
 
-// Not every file system has the same device in /proc/PID/maps as in stat.
-void DirectAccess::note_mapped(int file, const FileKey& key) {
-    void* page = mmap(nullptr, 1, PROT_NONE, MAP_PRIVATE, file, 0);
-    if (page == MAP_FAILED) return;
-    for (const auto& entry : maps_of(HomePid(getpid())))
-        if (entry.start == reinterpret_cast<uint64_t>(page)) mapped_[entry.id()] = key;
-    munmap(page, 1);
+// A guest's mapping is known only by its numbers in /proc/PID/maps, which two files of an export may share.
+bool DirectAccess::note_mapped(int file, const FileKey& key) {
+    auto mapping = own_mapping_of(file);
+    if (!mapping) return false;
+    auto& known = mapped_.try_emplace(mapping->id(), key).first->second;
+    if (known.device != key.device || known.inode != key.inode) return false;
+    known = key;
+    return true;
 }
 
 const FileKey* DirectAccess::mapped_file(FileId id) const {

@@ -41,7 +41,8 @@ public:
     int64_t transfer(int file, GuestThread&, const GuestCall&, int64_t offset);
     void count(Delegation&, int64_t bytes);
     // A migration finds the file of a mapping by this.
-    void note_mapped(int file, const FileKey&);
+    // False if the guest must map a copy instead.
+    bool note_mapped(int file, const FileKey&);
     [[nodiscard]] const FileKey* mapped_file(FileId) const;
 
 private:

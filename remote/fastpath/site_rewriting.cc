@@ -81,6 +81,17 @@ bool move_off_island(GuestThread& t, user_regs_struct& regs) {
     return tracee::set_registers(t.tid, regs);
 }
 
+// munmap does not stop, so only the bytes tell whether a library has been unloaded.
+void mark_vanished_sites(GuestProcess& p) {
+    auto& sites = p.island.sites;
+    for (unsigned index = 0; index < sites.size(); index++) {
+        auto jump = site_jump(index);
+        Bytes there(jump.size());
+        there.resize(p.memory.read_forced(GuestAddr(sites[index].address), there));
+        sites[index].is_gone = there != jump;
+    }
+}
+
 bool is_memory_fault(const siginfo_t& info) {
     return (info.si_signo == SIGSEGV || info.si_signo == SIGBUS) && info.si_code > 0;
 }
@@ -103,6 +114,7 @@ void rewrite_site(Guests& guests, GuestThread& t, uint64_t call) {
     island.heat[call] = GuestIsland::kNever;
     OMX_DEBUG("{}: the call at {:#x} {} be rewritten", p.pid.value, call, site ? "can" : "cannot");
     if (!site) return;
+    mark_vanished_sites(p);
     auto index = static_cast<unsigned>(island.sites.size());
     if (!p.memory.write_forced(stub_address(index), View(site_stub(index, *site))) ||
         !p.memory.write_forced(door_address(index), View(site_door(index, *site))) ||
@@ -122,10 +134,12 @@ void follow_rewritten_site(GuestThread& t) {
 }
 
 void restore_sites(Guests& guests, GuestProcess& p) {
-    auto sites = std::exchange(p.island.sites, {});
-    if (sites.empty()) return;
+    if (p.island.sites.empty()) return;
     p.memory.through(HomeTid(*p.threads.begin()));
-    for (const auto& site : sites) p.memory.write_forced(GuestAddr(site.address), View(site.original));
+    mark_vanished_sites(p);
+    auto sites = std::exchange(p.island.sites, {});
+    for (const auto& site : sites)
+        if (!site.is_gone) p.memory.write_forced(GuestAddr(site.address), View(site.original));
     relocate_calls(guests, p, [&](uint64_t address) { return place_in_program(address, sites); });
     for (pid_t tid : p.threads) {
         user_regs_struct regs{};

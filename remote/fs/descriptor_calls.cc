@@ -7,6 +7,8 @@
 
 #include <algorithm>
 
+#include "protocol/base/file_systems.h"
+#include "protocol/metadata/container_paths.h"
 #include "protocol/syscalls/judges.h"
 #include "remote/delegation/delegations.h"
 #include "remote/process/guest_registry.h"
@@ -82,6 +84,12 @@ void withdraw(DescriptorTable& table, uint32_t nr, const CallArgs& args) {
     }
 }
 
+// Home must know of such a file, because a rollback must not find it changed.
+bool may_be_input(const OpenFile& file, PinId pin) {
+    return file.type == S_IFREG && !(pin & kImagePin) &&
+           !(file.cached && is_system_path(inner_path_of(file.cached->path)));
+}
+
 std::optional<int> flags_of_duplicated_input(const GuestProcess& p, uint32_t nr, const CallArgs& args) {
     bool duplicates = nr == SYS_dup || (nr == SYS_fcntl && is_duplication(static_cast<uint32_t>(args[1])));
     int fd = number_in(args[0]);
@@ -130,10 +138,13 @@ std::optional<int64_t> DescriptorCalls::close(Thread& t, const GuestCall& call) 
     if (!file.closes_safely) return std::nullopt;
     delegations_.before_call(*t.process, call.nr, call.args);
     bool is_unnoticeable = !file.was_duplicated && table.is_sole(fd) && !table.may_hold_locks();
-    if (is_unnoticeable && one_way_.cancel_open(file.serial))
+    if (auto pin = is_unnoticeable ? one_way_.cancel_open(file.serial) : std::nullopt) {
         t.told -= std::min<size_t>(t.told, 1);
-    else
+        if (features_.has(Feature::open_notes) && may_be_input(file, *pin))
+            one_way_.tell_message(cache::NoteOpened{t.tid, *pin});
+    } else {
         tell(t, call, 0);
+    }
     // A mapping pins its content anyway, and the loader's next library gets the same number.
     if (call.notification && !table.find(fd)->is_installed) release_installed(t, call);
     table.close(fd);

@@ -16,8 +16,8 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    DescriptorCalls(Guests& guests, OneWayCalls& one_way, Delegations& delegations)
-        : guests_(guests), one_way_(one_way), delegations_(delegations) {}
+    DescriptorCalls(const Features& features, Guests& guests, OneWayCalls& one_way, Delegations& delegations)
+        : features_(features), guests_(guests), one_way_(one_way), delegations_(delegations) {}
 
     void join(GuestRegistry&);
     // The call's result, unless home has to make it.
@@ -45,6 +45,7 @@ private:
     void forget_limits();
     OpenFile* follow(Thread&, const GuestCall&, int result, const Flight&);
 
+    const Features& features_;
     Guests& guests_;
     OneWayCalls& one_way_;
     Delegations& delegations_;

@@ -6,6 +6,7 @@
 #include <sys/syscall.h>
 
 #include "protocol/base/dirents.h"
+#include "protocol/base/file_systems.h"
 #include "protocol/metadata/container_paths.h"
 #include "protocol/metadata/process_facts.h"
 #include "protocol/syscalls/judges.h"
@@ -31,6 +32,12 @@ bool is_plain_mapping(const CallArgs& args, const CachedFile& file) {
     constexpr uint64_t kUnusual = MAP_ANONYMOUS | MAP_LOCKED | MAP_GROWSDOWN | MAP_HUGETLB;
     return (args[3] & MAP_TYPE) == MAP_PRIVATE && !(args[3] & kUnusual) && args[5] < file.size() &&
            (file.traits.may_execute || !(args[2] & PROT_EXEC));
+}
+
+// Home has to see a mapping of data, because it may have to keep the lock of its open file.
+bool is_of_code_or_system(const CallArgs& args, const CachedFile& file) {
+    auto path = inner_path_of(file.path);
+    return (args[2] & PROT_EXEC) || (args[3] & MAP_DENYWRITE) || is_system_path(path) || path == "/etc/ld.so.cache";
 }
 
 bool is_dev_null(const OpenFile& file) { return file.cached && cache::is_dev_null(file.cached->facts); }
@@ -168,7 +175,9 @@ CallOutcome FileCalls::seek(Thread& t, const GuestCall& call, OpenFile& file) {
     auto size = static_cast<int64_t>(file.cached->size());
     int64_t target = whence == SEEK_SET ? 0 : whence == SEEK_CUR ? *file.offset : size;
     if (__builtin_add_overflow(target, distance, &target) || target < 0 || target > size) return {};
-    if (std::exchange(file.offset, target) != target) tell_offset(t, call, file, target);
+    // On btrfs, a directory's open file shows newer entries only after a seek.
+    if (target != *file.offset || file.type == S_IFDIR) tell_offset(t, call, file, target);
+    file.offset = target;
     return CallOutcome::done(target);
 }
 
@@ -228,6 +237,7 @@ bool FileCalls::maps(Thread& t, const GuestCall& call) {
     // Another thread may put something else at that number before the kernel maps it.
     if (!file || file->type != S_IFREG || !file->offset || p.threads.size() > 1 || !is_current(t, *file)) return false;
     if (p.folds_cpus && (call.args[2] & PROT_EXEC)) return false;  // CpuNumbering has to see its code.
+    if (!is_of_code_or_system(call.args, *file->cached)) return false;
     if (is_in_image(*file) || !is_plain_mapping(call.args, *file->cached) || !has_mappable(*file)) return false;
     if (!descriptor->is_installed) {
         if (!p.listener->install(call.notification, file->mappable->get(), fd)) return false;

@@ -135,7 +135,7 @@ Result<SharedFd> shared_memory(uint64_t bytes, bool writable) {
 }
 
 // Big files that an arriving process has mapped, but its programs. They are watched, and the kernel watches only private
-// mappings of what nobody may write.
+// mappings of what nobody may write. The restore locks memory before it is watched, which would fill the holes with zeroes.
 void Restorer::open_lazily(Restore& r) {
     auto& image = r.image;
     r.lazy.resize(image.files.size());
@@ -143,6 +143,8 @@ void Restorer::open_lazily(Restore& r) {
         auto maps = [&](auto& g) { return g.file == static_cast<int32_t>(i); };
         auto runs = [&](auto& g) { return maps(g) && (g.prot & PROT_EXEC); };
         if (image.files[i].device == 0 || is_remote(image.files[i]) || shared_copies_.find(image.files[i].handle)) continue;
+        auto is_locked = [&](auto& g) { return maps(g) && (g.traits & trait::locked); };
+        if (image.locks_future || std::ranges::any_of(image.regions, is_locked)) continue;
         if (!mappings_.may_be_lazy(image.files[i], std::ranges::any_of(image.regions, runs))) continue;
         auto file = lazy_files_.open(image.files[i]);
         if (!file) continue;                                       // it is fetched as a whole

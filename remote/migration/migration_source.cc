@@ -356,12 +356,25 @@ void MigrationSource::cannot_go_home(Process& p, std::string_view why) {
     kill_guest(p);
 }
 
+// The image must show the thread in front of the rest.
+static void settle_long_transfer(GuestThread& t) {
+    auto answer = t.call.kept_reply();
+    user_regs_struct regs{};
+    if (!answer || answer->restart || !fills_frame(answer->result) || !tracee::registers(t.tid, regs)) return;
+    auto nr = static_cast<uint32_t>(regs.orig_rax);
+    take_answer(answer, regs);
+    enter_rest(t, nr, regs);
+    tracee::set_registers(t.tid, regs);
+    t.call.drop_kept_reply();
+}
+
 Status MigrationSource::send_home(Process& p) {
     HomeTid through(*p.threads.begin());
     if (p.frames_in_nodes_layout && !p.homing->dies_of) return fail("a signal handler has interrupted it while it used registers that only this node has");
     OMX_TRY(registry_.quiesce(p, p.homing->state));
     p.memory.through(through);                         // the thread that it was last reached by may have ended
     restore_sites(guests_, p), put_gates_back(p);
+    for (pid_t tid : p.threads) settle_long_transfer(*guests_.thread(HomeTid(tid)));
     p.homing->monotonic = clocks_.monotonic(), p.homing->since = std::chrono::steady_clock::now();
     std::vector<HomeTid> threads(p.threads.begin(), p.threads.end());
     auto& last = p.homing->dies_of;

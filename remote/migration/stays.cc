@@ -20,7 +20,9 @@ static void end_left_call(GuestThread& t, user_regs_struct& regs) {
         // 516 would resume a wait that this thread never had: see interrupt_call.
         if (answer->restart == abi::kErestartBlock) answer->restart = abi::kErestartNoHand;
         t.goes_on_waiting = answer->restart != 0;
-        return take_answer(answer, regs);
+        auto nr = static_cast<uint32_t>(regs.orig_rax);
+        take_answer(answer, regs);
+        return enter_rest(t, nr, regs);
     }
     end_what_never_began(t, regs);
 }

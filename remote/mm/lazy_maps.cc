@@ -40,7 +40,8 @@ bool is_program(const CallArgs& args) { return (args[2] & PROT_EXEC) || (args[3]
 }  // namespace
 
 bool GuestMappings::to_be_mapped_lazily(const Process& p, const CallArgs& args, const FileKey& key) {
-    return !p.space->refused && may_be_lazy(key, is_program(args));
+    const bool is_locked = p.locks_future || (args[3] & MAP_LOCKED);
+    return !p.space->refused && !is_locked && may_be_lazy(key, is_program(args));
 }
 
 bool GuestMappings::may_be_lazy(const FileKey& key, bool program) {

@@ -22,6 +22,7 @@
 #include "remote/process/overtaken_write.h"
 #include "remote/process/homing.h"
 #include "remote/process/listener.h"
+#include "remote/process/rest_of_transfer.h"
 #include "remote/process/stub.h"
 #include "loader/tracing/tracee.h"
 #include <array>
@@ -85,6 +86,7 @@ struct GuestThread {
     ForwardedCall call{tid};
     std::optional<LongTransfer> transfer;        // of which that is a piece
     OvertakenWrite overtaken_write;
+    RestOfTransfer rest_of_transfer;
     size_t told = 0;                             // calls that it hasn't waited for since its last reply
     uint64_t timed_ns = 0;                       // the CPU time at which it got its last signal of setitimer's timers
     bool exiting = false;                        // has called exit; nothing of its code runs any more

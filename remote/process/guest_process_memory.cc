@@ -50,6 +50,11 @@ bool ProcessMemory::write_forced(GuestAddr to, View in) {
            pwrite(fd.get(), in.data(), in.size(), static_cast<off_t>(to.value)) == static_cast<ssize_t>(in.size());
 }
 
+size_t ProcessMemory::read_forced(GuestAddr from, std::span<std::byte> out) {
+    UniqueFd fd(open(fmt::format("/proc/{}/mem", tid_.value).c_str(), O_RDONLY | O_CLOEXEC));
+    return static_cast<size_t>(std::max<ssize_t>(pread(fd.get(), out.data(), out.size(), static_cast<off_t>(from.value)), 0));
+}
+
 bool ProcessMemory::fill(GuestAddr to, View in) {
     auto n = write(to, in);
     return n == in.size() || write_forced(to + n, in.subspan(n));

@@ -25,7 +25,9 @@ public:
 
     // Writes even where the guest itself may not (private mappings), as a debugger does. All or nothing.
     bool write_forced(GuestAddr to, View in);
-    // The same, of much that goes where nearly all of it may be written anyway, which is faster.
+    // Reads even what the guest has made unreadable.
+    size_t read_forced(GuestAddr from, std::span<std::byte> out);
+    // The same as write_forced, of much that goes where nearly all of it may be written anyway, which is faster.
     bool fill(GuestAddr to, View in);
 
     // A part of a big file that is mapped but hasn't come from home yet (lazy_files.h).

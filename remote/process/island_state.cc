@@ -84,7 +84,7 @@ std::optional<uint64_t> place_in_program(uint64_t rip, std::span<const CallSite>
 
 std::optional<uint64_t> place_in_stub(uint64_t rip, std::span<const CallSite> sites) {
     for (size_t i = 0; i < sites.size(); i++)
-        if (rip == sites[i].call || rip == sites[i].behind_call()) return stub_at(i) + OMX_STUB_CALL + rip - sites[i].call;
+        if (!sites[i].is_gone && (rip == sites[i].call || rip == sites[i].behind_call())) return stub_at(i) + OMX_STUB_CALL + rip - sites[i].call;
     return std::nullopt;
 }
 

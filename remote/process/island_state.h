@@ -14,6 +14,7 @@ struct CallSite {
     uint64_t address = 0;
     uint64_t call = 0;                            // The address of its system call instruction.
     Bytes original;
+    bool is_gone = false;                         // Its code has been unmapped, and the address may mean something else.
 
     uint64_t lead() const { return call - address; }
     uint64_t behind_call() const { return call + kCallBytes; }

@@ -74,25 +74,28 @@ bool OneWayCalls::tell_mask(HomeTid tid, uint64_t mask) {
 void OneWayCalls::tell_message(const cache::FromNode& message) {
     if (calls_to_tell_.empty() || calls_to_tell_.back().nr != kCacheMessages)
         tell_later({.nr = kCacheMessages, .args = {}, .patience = OneWayCall::kPatienceOfOpens});
-    if (!std::holds_alternative<cache::NoteMapped>(message)) calls_to_tell_.back().patience = 0;
+    const bool can_wait =
+        std::holds_alternative<cache::NoteMapped>(message) || std::holds_alternative<cache::NoteOpened>(message);
+    if (!can_wait) calls_to_tell_.back().patience = 0;
     codec::append(calls_to_tell_.back().body, message);
 }
 
 // A descriptor that the process has made since would get this one's number at home.
-bool OneWayCalls::cancel_open(uint64_t subject) {
+std::optional<PinId> OneWayCalls::cancel_open(uint64_t subject) {
     auto open = std::ranges::find_if(calls_to_tell_,
                                      [&](auto& each) { return each.subject == subject && each.nr == SYS_openat; });
     const auto* opener = open == calls_to_tell_.end() ? nullptr : guests_.thread(open->tid);
-    if (!opener) return false;
+    if (!opener) return std::nullopt;
     auto needs_it = [&](const OneWayCall& later) {
         if (later.subject == subject || later.nr == kCacheMessages) return false;
         const auto* caller = guests_.thread(later.tid);
         bool uses_numbers = later.nr == SYS_openat || later.nr == SYS_dup || later.nr == SYS_fcntl;
         return uses_numbers && (!caller || caller->process == opener->process);
     };
-    if (std::any_of(open + 1, calls_to_tell_.end(), needs_it)) return false;
+    if (std::any_of(open + 1, calls_to_tell_.end(), needs_it)) return std::nullopt;
+    const PinId pin = open->args[0];
     std::erase_if(calls_to_tell_, [&](auto& each) { return each.subject == subject; });
-    return true;
+    return pin;
 }
 
 // That its signals are here.

@@ -48,7 +48,7 @@ public:
     bool tell_mask(HomeTid, uint64_t mask);
     void tell_message(const cache::FromNode&);
     // Takes back the open of a file that is being closed, with all calls on it. False if home has to see both.
-    bool cancel_open(uint64_t subject);
+    std::optional<PinId> cancel_open(uint64_t subject);
     // Calls that the node has answered by itself, for home's statistics.
     void count_lookups(uint32_t nr, uint64_t count = 1) { looked_up_[nr] += count; }
     bool has_more_to_tell() const {

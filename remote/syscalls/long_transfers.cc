@@ -1,7 +1,7 @@
 // A file gives and takes up to 2 GiB in one call, and programs rely on it: who reads his input by one read(2) takes less for an error.
 // A frame holds far less. So such a call is made as many, while its guest waits for the one answer. No signal ends it, as natively,
-// and no journey: a file never keeps anybody waiting for long. A pipe or a socket may, so there the call is made shorter instead, and
-// home is asked first which it is, by an lseek that changes nothing. An append must not be divided, because another process could
+// and no journey: a file never keeps anybody waiting for long. A pipe or a socket may, so there the thread makes the rest itself
+// (rest_of_transfer.h), and home is asked first which it is, by an lseek that changes nothing. An append must not be divided, because another process could
 // append between the pieces, so its guest migrates home for it.
 #include <fcntl.h>
 #include <sys/syscall.h>
@@ -43,7 +43,7 @@ std::vector<LongTransfer::Buffer> LongTransfer::buffers_of(const CallArgs& args,
 std::optional<LongTransfer> LongTransfer::of(const Call& call, GuestMemory& memory) {
     auto& args = call.args;
     auto kind = std::ranges::find(kKinds, call.nr, &Kind::nr);
-    if (kind == std::end(kKinds) || (!kind->vectors && args[2] <= kMaxPayload) || (kind->has_flags && args[5])) return std::nullopt;
+    if (kind == std::end(kKinds) || (!kind->vectors && args[2] <= kMaxPayload)) return std::nullopt;
     auto buffers = buffers_of(args, kind->vectors, memory);
     uint64_t all = 0;
     for (auto& [at, bytes] : buffers) {
@@ -79,7 +79,10 @@ bool SyscallForwarder::begins_long_transfer(Thread& t, const GuestCall& call) {
     p.memory.through(t.tid);
     t.transfer = LongTransfer::of({call.nr, call.args}, p.memory);
     if (!t.transfer) return false;
-    if (p.homing) t.transfer.reset(), p.listener->answer(call.notification, -abi::kErestartNoIntr);
+    bool has_flags = (call.nr == SYS_preadv2 || call.nr == SYS_pwritev2) && call.args[5];
+    if (p.homing || has_flags) t.transfer.reset();
+    if (p.homing) p.listener->answer(call.notification, -abi::kErestartNoIntr);
+    else if (has_flags) go_home_for(t, call.notification, call.nr, call.args, "so long a transfer with flags can't be forwarded in one piece");
     else forward(t, call.notification, SYS_lseek, {call.args[0], 0, SEEK_CUR});
     return true;
 }

@@ -336,6 +336,7 @@ void SyscallForwarder::finish_call(Thread& t, const GuestCall& call, const Reply
     if (call.both && !failed) listener.proceed(call.notification);
     else {
         journals_.reopen(t);
+        t.rest_of_transfer.on_result(t, call.nr, reply.head.result);
         listener.answer(call.notification, reply.head.result);
     }
 }

@@ -9,6 +9,8 @@
 
 namespace omx {
 
+constexpr std::string_view kThreadHasOwnTables = "a thread has its own working directory or descriptor table";
+
 enum class Cause : uint8_t {
     other,
     // These have a standard text.

@@ -53,7 +53,7 @@ bool reads_cpu_time(uint64_t nr, const CallArgs& args) {
     return nr == SYS_getrusage || nr == SYS_times;
 }
 
-RemoteCpuTime::RemoteCpuTime(HomePid pid, const PastExec& past) : total_(past.total), was_read_(past.was_read) {
+RemoteCpuTime::RemoteCpuTime(HomePid pid, const PastExec& past) : total_(past.total) {
     if (total_) threads_[HomeTid(pid.value)] = past.thread;
 }
 

@@ -15,18 +15,14 @@ namespace omx {
 // Whether a call reads CPU time: clock_gettime of a CPU clock, getrusage or times.
 bool reads_cpu_time(uint64_t nr, const CallArgs&);
 
-// The id of a `used` frame to the next supervisor, if the process has read its CPU time on a node.
-constexpr uint64_t kCpuTimeWasRead = 1;
-
 class RemoteCpuTime {
 public:
     // What outlasts an exec: the clocks of the process, and that of the thread that called it.
     struct PastExec {
         std::optional<CpuTimeUsed> total;
         CpuTimeUsed thread;
-        bool was_read = false;
     };
-    PastExec past_exec(HomeTid caller) const { return {total_, of_thread(caller), was_read_}; }
+    PastExec past_exec(HomeTid caller) const { return {total_, of_thread(caller)}; }
     RemoteCpuTime() = default;
     RemoteCpuTime(HomePid, const PastExec&);
 
@@ -44,23 +40,19 @@ public:
     const std::optional<CpuTimeUsed>& total() const { return total_; }
     CpuTimeUsed of_thread(HomeTid tid) const { return threads_.contains(tid) ? threads_.at(tid) : CpuTimeUsed{}; }
 
-    // Only a process that has seen a node's part can miss it, so the calls of others are not watched at home. Its next
-    // programs count as well, because it may pass them what it has read.
-    void note_read() { was_read_ = true; }
-    bool was_read() const { return was_read_; }
-    bool must_be_added_at_home() const { return was_read_ && total_; }
+    // Nothing tells whether a program will read its clocks, so each one that has been away is watched at home.
+    bool must_be_added_at_home() const { return total_.has_value(); }
 
     // A node adds the process's total by itself, but knows only the present stay of a thread.
     enum class Clocks { of_threads, all };
     // Corrects what a successful call has written to `memory`.
     void add_to_answer(HomePid, HomeTid caller, uint64_t nr, const CallArgs&, GuestMemory& memory, Clocks,
                        const TaskFinder& = {}) const;
-    OMX_FIELDS(total_, reported_total_, threads_, reported_threads_, was_read_)
+    OMX_FIELDS(total_, reported_total_, threads_, reported_threads_)
 
 private:
     std::optional<CpuTimeUsed> total_, reported_total_;
     std::unordered_map<HomeTid, CpuTimeUsed> threads_, reported_threads_;
-    bool was_read_ = false;
 };
 
 }  // namespace omx

@@ -71,16 +71,27 @@ std::optional<TimeOut> time_out_of(uint64_t nr) {
         case SYS_epoll_pwait2: return TimeOut{r10, true, 0};
         case SYS_semtimedop: return TimeOut{r10, true, -EAGAIN};
         case SYS_rt_sigtimedwait: return TimeOut{rdx, true, -EAGAIN};
+        case SYS_io_getevents: return TimeOut{&user_regs_struct::r8, true, 0};
+        case SYS_io_uring_enter: return TimeOut{&user_regs_struct::r8, true, -ETIME};
         case SYS_semop: return TimeOut{nullptr, false, 0};
         default: return std::nullopt;
     }
+}
+
+// The address of a relative time-out, or 0.
+uint64_t time_out_of_ring(const user_regs_struct& r, GuestMemory& memory) {
+    constexpr uint64_t kHasArguments = 1 << 3, kAbsolute = 1 << 5, kRegistered = 1 << 6, kTimeOutOffset = 16;
+    uint64_t address = 0;
+    if ((r.r10 & (kHasArguments | kAbsolute | kRegistered)) == kHasArguments)
+        memory.read(GuestAddr(r.r8 + kTimeOutOffset), std::as_writable_bytes(std::span(&address, 1)));
+    return address;
 }
 
 // nullopt: for ever, or longer than anybody waits.
 std::optional<nanoseconds> time_given(const TimeOut& limit, const user_regs_struct& r, GuestMemory& memory) {
     constexpr int64_t longest = 1'000'000'000;     // seconds
     if (!limit.where) return std::nullopt;
-    auto value = r.*limit.where;
+    auto value = r.orig_rax == SYS_io_uring_enter ? time_out_of_ring(r, memory) : r.*limit.where;
     auto ms = static_cast<int32_t>(value);
     if (!limit.in_memory) return ms < 0 ? std::nullopt : std::optional<nanoseconds>(milliseconds(ms));
     timespec time{};

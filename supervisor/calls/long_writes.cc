@@ -55,7 +55,8 @@ bool may_be_cut_short(const user_regs_struct& regs) {
         case SYS_write: return is_short;
         case SYS_writev: return true;
         case SYS_pwritev2: return regs.r10 == ~uint64_t{0} && !(regs.r9 & RWF_NOWAIT);
-        case SYS_read: return is_short && regs.rax % kPage == 0;
+        case SYS_read: case SYS_pread64: return is_short && regs.rax % kPage == 0;
+        case SYS_getrandom: return regs.rax < regs.rsi;
         case SYS_sendto: return is_short && !(regs.r10 & MSG_DONTWAIT);
         case SYS_recvfrom: return is_short && (regs.r10 & (MSG_WAITALL | MSG_PEEK | MSG_DONTWAIT)) == MSG_WAITALL;
         case SYS_sendmsg: return !(regs.rdx & MSG_DONTWAIT);
@@ -78,14 +79,16 @@ std::optional<LongWrite> woken_from_write(HomePid pid, const user_regs_struct& r
     } else if (regs.orig_rax == SYS_sendfile) {            // To a pipe it waits only before its first byte.
         if (is_whole_stream(pid, number)) w.total = std::min<uint64_t>(regs.r10, kLongestTransfer);
     } else {
-        w.total = regs.rdx;
+        w.total = regs.orig_rax == SYS_getrandom ? regs.rsi : regs.rdx;
     }
     for (auto& piece : w.pieces) w.total += piece.iov_len;
-    if (w.done >= w.total || !takes_all(pid, number, regs.orig_rax == SYS_read)) return std::nullopt;
-    return w;
+    if (w.done >= std::min(w.total, kLongestTransfer)) return std::nullopt;
+    return regs.orig_rax == SYS_getrandom || takes_all(pid, number, can_begin_anew(w)) ? std::optional(w) : std::nullopt;
 }
 
-bool can_begin_anew(const LongWrite& w) { return w.regs.orig_rax == SYS_read; }
+bool can_begin_anew(const LongWrite& w) {
+    return w.regs.orig_rax == SYS_read || w.regs.orig_rax == SYS_pread64 || w.regs.orig_rax == SYS_getrandom;
+}
 
 user_regs_struct begun_anew(const LongWrite& w) {
     auto regs = w.regs;
@@ -97,8 +100,7 @@ user_regs_struct begun_anew(const LongWrite& w) {
 user_regs_struct rest_of_write(const LongWrite& w, ProcessMemory& memory) {
     auto regs = begun_anew(w);
     if (w.pieces.empty()) {
-        if (w.regs.orig_rax == SYS_sendfile) regs.r10 = w.total - w.done;      // The kernel has advanced the offset.
-        else regs.rsi += w.done, regs.rdx -= w.done;
+        skip_what_is_done(w, regs);
         return regs;
     }
     auto pieces = w.pieces;

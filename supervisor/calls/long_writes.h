@@ -9,16 +9,10 @@
 #include <optional>
 #include <vector>
 
+#include "loader/vdso/rest_call.h"
 #include "remote/process/guest_process_memory.h"
 
 namespace omx {
-
-// One whose thread has been woken in the middle of it.
-struct LongWrite {
-    user_regs_struct regs{};             // as it stood then, behind the call
-    std::vector<iovec> pieces;           // The call's iovecs, if it has any.
-    uint64_t total = 0, done = 0;        // bytes
-};
 
 // Of a thread that stands behind a system call: by its registers alone,
 bool may_be_cut_short(const user_regs_struct&);

@@ -31,7 +31,6 @@ Status take_report(const Frame& frame, HomePid pid, RemoteCpuTime& carried) {
     if (!used) return std::unexpected(used.error());
     bool is_its_thread = access(fmt::format("/proc/{}/task/{}", pid.value, used->pid.value).c_str(), F_OK) == 0;
     if (is_its_thread) carried.report(pid, HomeTid(used->pid.value), used->in_all);
-    if (frame.id == kCpuTimeWasRead) carried.note_read();
     return {};
 }
 

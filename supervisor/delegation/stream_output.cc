@@ -10,6 +10,7 @@
 #include <climits>
 
 #include <algorithm>
+#include "loader/os/local_files.h"
 #include "loader/os/task_stat.h"
 
 namespace omx {
@@ -33,7 +34,7 @@ int events_of(int fd) {
     return asked.revents;
 }
 
-// Named pipes, and all pipes before Linux 6.4, lack RWF_NOWAIT. One that polls as writable has room for PIPE_BUF.
+// Pipes lack RWF_NOWAIT before Linux 6.4. One that polls as writable has room for PIPE_BUF.
 ssize_t write_to_blocking_pipe(int fd, View data) {
     iovec piece{const_cast<std::byte*>(data.data()), data.size()};
     auto bytes = pwritev2(fd, &piece, 1, -1, RWF_NOWAIT);
@@ -51,6 +52,8 @@ std::shared_ptr<OutputStream> OutputStream::open(UniqueFd copy, const struct sta
     int flags = fcntl(copy.get(), F_GETFL);
     bool is_pipe = S_ISFIFO(file.st_mode);
     if ((flags & O_ACCMODE) == O_RDONLY || (flags & (O_NONBLOCK | O_DIRECT | O_ASYNC))) return nullptr;
+    // A named pipe can get a new reader, for whom everything that a write has accepted must be there.
+    if (is_pipe && !link_of_descriptor(copy.get()).starts_with("pipe:")) return nullptr;
     bool is_null = S_ISCHR(file.st_mode) && file.st_rdev == makedev(1, 3);
     if (!is_pipe && !is_null && !is_plain_terminal_of(pid, copy.get(), file)) return nullptr;
     auto own = open_without_blocking(copy.get(), O_WRONLY);

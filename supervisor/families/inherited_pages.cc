@@ -26,8 +26,10 @@ bool is_unreserved(const Region& region) { return (region.traits & trait::no_res
 
 // The pages would count against the limit, beside the deputy's buffers.
 bool has_address_limit(HomePid pid) {
-    rlimit limit{};
-    return prlimit(pid.value, RLIMIT_AS, nullptr, &limit) < 0 || limit.rlim_cur != RLIM_INFINITY;
+    return std::ranges::any_of(std::array{RLIMIT_AS, RLIMIT_DATA}, [pid](auto resource) {
+        rlimit limit{};
+        return prlimit(pid.value, resource, nullptr, &limit) < 0 || limit.rlim_cur != RLIM_INFINITY;
+    });
 }
 
 SlotOp unmap_staging_area() { return op(SYS_munmap, {kStagingArea.start, kStagingArea.end - kStagingArea.start}); }

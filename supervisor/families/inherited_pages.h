@@ -23,7 +23,7 @@ public:
     // Returns what the deputy has to do before it unmaps the program's memory.
     std::vector<SlotOp> keep(HomePid, const Image&, const Family&);
     [[nodiscard]] uint64_t bytes_of(HomePid) const;
-    // Whether the deputy has kept pages that count against RLIMIT_AS.
+    // Whether the deputy has kept pages that count against RLIMIT_AS or RLIMIT_DATA.
     [[nodiscard]] bool are_under_limit(HomePid) const;
     // Returns what the deputy has to do before it gets a limit of addresses. No migration may be under way.
     std::vector<SlotOp> give_up(Process&);

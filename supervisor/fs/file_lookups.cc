@@ -44,9 +44,9 @@ bool FileLookups::look_up(HomePid pid, std::function<void()> done, bool holds_ex
     if (!mounts.may_reach_servers() && !has_seen_file_servers()) return false;
     auto lookup = std::make_shared<Lookup>();
     (holds_exec ? lookup->release_exec : lookup->done) = std::move(done);
-    std::set<FileId> seen;
+    std::set<MappedFileId> seen;
     for (const auto& mapping : maps_of(pid))
-        if (mapping.inode && mapping.path.starts_with('/') && seen.insert(mapping.id()).second &&
+        if (mapping.inode && mapping.path.starts_with('/') && seen.insert(MappedFileId::of(mapping, mounts)).second &&
             needs_server(pid, mapping, mounts))
             lookup->awaited += start(lookup, pid, mapping);
     if (!lookup->awaited) return false;
@@ -61,7 +61,8 @@ bool FileLookups::start(const std::shared_ptr<Lookup>& lookup, HomePid pid, cons
         if (auto file = open_mapped_file(pid, mapping))
             *opened = std::make_shared<ThreadsDescriptor>(threads, mapping.id().device, std::move(file));
     };
-    auto finish = [&threads, opened, pid, id = mapping.id(), wanted = std::weak_ptr(lookup),
+    MountView mounts{HomeTid(pid.value)};
+    auto finish = [&threads, opened, pid, id = MappedFileId::of(mapping, mounts), wanted = std::weak_ptr(lookup),
                    kept = lookup->release_exec ? lookup : nullptr]() mutable {
         auto open = std::move(*opened);
         auto its = kept ? std::move(kept) : wanted.lock();

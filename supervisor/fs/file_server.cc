@@ -27,6 +27,8 @@ constexpr size_t kQueueBytes = 1 << 20;  // so much may wait in the link
 }  // namespace
 
 Result<FileKey> FileServer::register_file(HomePid pid, UniqueFd file) {
+    if (files_.size() >= most_files_)
+        return fail(fmt::format("the node would have to fetch more than {} mapped files at once (raise --limit files=N)", most_files_));
     if (auto served = ServedFile::behind(file.get())) {
         auto key = served->key();
         if (!key) return key;
@@ -52,12 +54,7 @@ Result<FileKey> FileServer::register_file(HomePid pid, UniqueFd file) {
     return key;
 }
 
-void FileServer::note_writer(int file) {
-    kept_.watch_private_mappings(file, [this](HomePid pid) {
-        auto p = table_.process(pid);
-        return p ? p->calls : 0;
-    });
-}
+void FileServer::note_writer(int file) { kept_.watch_private_mappings(file); }
 
 // See kept_files.h.
 void FileServer::ask_what_is_mapped(const Process& p) {

@@ -38,8 +38,9 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    FileServer(Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session)
-        : link_(link), stats_(stats), kept_(kept), table_(table), session_(session) {}
+    FileServer(Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session,
+               uint64_t most_files)
+        : link_(link), stats_(stats), kept_(kept), table_(table), session_(session), most_files_(most_files) {}
 
     void join(MigrationRegistry&);
     Result<FileKey> register_file(HomePid, UniqueFd);
@@ -70,6 +71,7 @@ private:
     KeptFiles& kept_;
     ProcessTable& table_;
     NodeSession& session_;
+    uint64_t most_files_;
 
     std::unordered_map<uint64_t, NamedFile> files_;  // By handle.
     std::vector<Transfer> transfers_;

@@ -279,6 +279,7 @@ bool MetadataServer::open_pinned(Thread& t, const CallHead& head) {
     auto pin = pins_.find(head.args[0]);
     if (!pin) return false;
     known_names_.note_open(head.args[0]);
+    on_cached_open_(*t.process, pin->get());
     // O_NOFOLLOW would refuse the link in /proc, unless something follows that.
     auto flags = head.args[2] & (head.args[2] & O_DIRECTORY ? kKept : kKept & ~uint64_t{O_NOFOLLOW});
     if (views_.has_had_view(t.process->pid)) return t.told.waiting.push_back(open_by_passing(t, pin, static_cast<int>(flags), number)), true;
@@ -363,6 +364,12 @@ bool MetadataServer::apply(const cache::NoteMapped& note) {
     auto t = table_.thread(note.source.tid);
     if (auto file = t ? file_behind(note.source) : nullptr) kept_.keep(t->process->pid, cache::key_of(note.facts, {}), file->get());
     if (t && kept_.has_many_new(t->process->pid)) file_server_.ask_what_is_mapped(*t->process);
+    return true;
+}
+
+bool MetadataServer::apply(const cache::NoteOpened& note) {
+    auto t = table_.thread(note.tid);
+    if (auto pin = t ? pins_.find(note.pin) : nullptr) on_cached_open_(*t->process, pin->get());
     return true;
 }
 

@@ -20,9 +20,11 @@ class MetadataServer {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
+    // The node has opened a file for a guest, and `pin` is our descriptor for it.
+    using OnCachedOpen = std::function<void(Process&, int pin)>;
 
     MetadataServer(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table,
-                   NodeSession& session, FileServer& file_server)
+                   NodeSession& session, FileServer& file_server, OnCachedOpen on_cached_open)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -30,7 +32,8 @@ public:
           kept_(kept),
           table_(table),
           session_(session),
-          file_server_(file_server) {
+          file_server_(file_server),
+          on_cached_open_(std::move(on_cached_open)) {
         inotify_.run_in(loop);
         known_names_.on_late_news([this] { watch_names(); });
     }
@@ -74,6 +77,7 @@ private:
     bool apply(const cache::FetchContent&);
     bool apply(const cache::NoteRead&);
     bool apply(const cache::NoteMapped&);
+    bool apply(const cache::NoteOpened&);
     bool apply(const cache::Release& release) { return keeps_pins_ || pins_.release(release.retired); }
 
     const JobSetup& setup_;
@@ -84,6 +88,7 @@ private:
     ProcessTable& table_;
     NodeSession& session_;
     FileServer& file_server_;
+    OnCachedOpen on_cached_open_;
 
     Alarm names_look_{loop_, [this] { watch_names(); }};
     PinnedFiles pins_;

@@ -3,6 +3,8 @@
 #include <sys/inotify.h>
 
 #include <algorithm>
+#include <array>
+#include <cstring>
 
 namespace omx {
 namespace {
@@ -93,6 +95,18 @@ void Inotify::remove_watch(int watch) {
     while (!block_tickets_.empty() && watches_.size() <= room_with(block_tickets_.size() - 1))
         block_tickets_.pop_back();
     if (watches_.empty()) close_later();
+}
+
+void Inotify::read_events(const std::function<void(int watch, uint32_t mask)>& take) {
+    if (!fd_) return;
+    std::array<char, 4096> buffer{};
+    for (ssize_t bytes = 0; (bytes = read(fd_.get(), buffer.data(), buffer.size())) > 0;) {
+        inotify_event event{};
+        for (size_t at = 0; at + sizeof event <= static_cast<size_t>(bytes); at += sizeof event + event.len) {
+            std::memcpy(&event, &buffer.at(at), sizeof event);
+            take(event.wd, event.mask);
+        }
+    }
 }
 
 }  // namespace omx

@@ -40,6 +40,8 @@ public:
     // As inotify_add_watch(2). A watch that exists can always be changed.
     int add_watch(const std::string& path, uint32_t mask);
     void remove_watch(int watch);
+    // Takes the events that are queued.
+    void read_events(const std::function<void(int watch, uint32_t mask)>& take);
 
 private:
     void close();

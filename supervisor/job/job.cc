@@ -296,9 +296,10 @@ void Job::check_limits(const Link& link) {
     auto& most = setup_.limits;
     if (link.kept_bytes() > most.queue_bytes)
         session_.too_much("queue-bytes", most.queue_bytes, "bytes of answers that it doesn't take");
-    if (table_.threads().size() > most.deputies) session_.too_much("deputies", most.deputies, "processes and threads");
-    if (file_server_.named_files().size() > most.files) session_.too_much("files", most.files, "files at once");
-    if (file_server_.transfer_count() > most.files) session_.too_much("files", most.files, "pieces of files at once");
+    if (table_.threads().size() > most.deputies && threads_away(table_) > most.deputies)
+        session_.too_much("deputies", most.deputies, "processes and threads");
+    // Each file that the node has been named may be on its way, beside the pieces that its guests wait for.
+    if (file_server_.transfer_count() > file_server_.named_files().size() + most.files) session_.too_much("files", most.files, "pieces of files at once");
 }
 
 void Job::on_own_signals() {

@@ -126,7 +126,10 @@ private:
         auto p = table_.process(pid);
         return p && p->state.is_remote() && !p->is_leaving_its_node() && !p->state.is_held_at_exec();
     }};
-    KeptFiles kept_;
+    KeptFiles kept_{[this](HomePid pid) {
+        auto p = table_.process(pid);
+        return p ? p->calls : 0;
+    }};
     PageKeeper keeper_{loop_};
     KnownDescriptors descriptors_;
     Spinner spinner_;
@@ -153,8 +156,9 @@ private:
     SchedulingSync scheduling_{loop_, link_, kept_, table_, session_, old_copies_,
         {.ask_what_is_mapped = std::bind_front(&FileServer::ask_what_is_mapped, &file_server_)}};
     MigrationRequests requests_{};
-    FileServer file_server_{link_, stats_, kept_, table_, session_};
-    MetadataServer metadata_{setup_, loop_, link_, stats_, kept_, table_, session_, file_server_};
+    FileServer file_server_{link_, stats_, kept_, table_, session_, setup_.limits.files};
+    MetadataServer metadata_{setup_, loop_, link_, stats_, kept_, table_, session_, file_server_,
+        std::bind_front(&Protections::note_input, &protections_)};
     HomeProcfs procfs_{setup_, link_, stats_, kept_, table_, session_, file_server_,
         {.reply = std::bind_front(&SyscallServer::reply, &syscalls_),
          .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),

@@ -54,7 +54,6 @@ HandedProcess pack_record(const DeputyProcess& p) {
                       .is_wanted_home = p.state.is_wanted_home(),
                       .was_untraced = p.untraced_before,
                       .raises_privileges = p.raises_privileges,
-                      .has_read_cpu_time = p.remote_cpu.was_read(),
                       .is_wide = p.steering.is_wide,
                       .recover = p.steering.recover,
                       .recoveries = p.steering.recoveries,
@@ -98,7 +97,6 @@ DeputyProcess& unpack(const HandedProcess& handed, ProcessTable& table) {
     p.cpu_needs = handed.cpu_needs;
     for (const auto& report : handed.cpu_time) p.remote_cpu.report(p.pid, HomeTid(report.pid.value), report.in_all);
     p.remote_cpu.commit();
-    if (facts.has_read_cpu_time) p.remote_cpu.note_read();
     p.usage = handed.usage;
     p.used = p.remote_cpu.total().value_or(CpuTimeUsed());
     for (const auto& thread : handed.threads) unpack_thread(thread, table.add_thread(p, thread.parked.tid, 0));

@@ -162,8 +162,8 @@ void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool 
     auto& t = *table_.thread(HomeTid(p.pid.value));
     auto image = dump(p, is_exec);
     if (!image) return stay_home(p, {Hold::keep, image.error().what}, is_at_call_end);
-    auto stays = judge_preloaded(p.pid, {image->mm.env_start, image->mm.env_end});
-    if (stays.reason.empty() && !features_beyond(setup_.node_cpu, setup_.hello.cpu).empty())
+    Judgement stays;
+    if (!features_beyond(setup_.node_cpu, setup_.hello.cpu).empty())
         stays = judge_arguments(p.pid, {image->mm.arg_start, image->mm.arg_end});
     if (stays.reason.empty() && placement_.starts_at_home())
         stays = Judgement::because(Hold::keep, Cause::starts_at_home);

@@ -262,8 +262,7 @@ void Termination::forget(HomeTid tid) {
         if (a.pid != p->pid || a.wish != Wish::detach) continue;
         a.asleep = p->left_asleep;
         if (!a.takes_over) continue;
-        for (auto& report : p->remote_cpu.as_reports(p->pid))
-            control_.send(a.client, FrameType::used, report, p->remote_cpu.was_read() ? kCpuTimeWasRead : 0);
+        for (auto& report : p->remote_cpu.as_reports(p->pid)) control_.send(a.client, FrameType::used, report, 0);
     }
     if (p->state.is_to_settle() && (session_.is_up() || hooks_.has_balancer()))
         residents_.add(hooks_.placed(*p), std::move(p->left_asleep));

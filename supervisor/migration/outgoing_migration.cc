@@ -81,6 +81,11 @@ constexpr uint64_t kUnregisterRseq = 1, k64BitCode = 0x33;
 
 bool asks_for(int signal) { return signal != SIGKILL && signal != SIGSTOP; }
 
+bool has_own_tables(HomePid pid, HomeTid tid) {
+    auto differs = [&](int what) { return syscall(SYS_kcmp, pid.value, tid.value, what, 0, 0) > 0; };
+    return tid.value != pid.value && !TaskStatus(pid).has_ended() && (differs(KCMP_FS) || differs(KCMP_FILES));
+}
+
 uint64_t lockable_bytes_of(HomePid pid) {
     auto process = ProcDir::open(pid);
     return process ? lockable_bytes(*process).value_or(0) : 0;
@@ -237,15 +242,21 @@ Status OutgoingMigration::set_out(Process& p) {
     OMX_TRY(may_leave(p.pid));
     OMX_TRY(p.ids.may_go_to(setup_.node_features));
     OMX_TRY(is_alone(p));
+    size_t threads = threads_away(table_);
+    for (auto pid : d.company->all) threads += table_.process(pid) ? table_.process(pid)->threads.size() : 0;
+    if (threads > setup_.limits.deputies)
+        return fail(fmt::format("the job would have more than {} threads on that node (raise --limit deputies=N)", setup_.limits.deputies));
     for (auto& [tid, t] : p.threads)
         if (tracee::intercepts_own_calls(tid)) return fail("it intercepts its own system calls (syscall user dispatch)");
+    for (auto& [tid, t] : p.threads)
+        if (has_own_tables(p.pid, tid)) return fail(std::string(kThreadHasOwnTables));
+    TaskStatus status(p.pid);  // A step out of the vDSO resets an ignored SIGTRAP.
     OMX_TRY(take_image(p));
     OMX_TRY(p.ids.add_to(d.capture.image));
     if (!mappings_.remap_closed_files(p)) return {};               // killed meanwhile
     p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
     auto& lead = *table_.thread(HomeTid(p.pid.value));
     p.trap_action.reset();
-    TaskStatus status(p.pid);
     if (status.mask("SigIgn") >> (SIGTRAP - 1) & 1) p.trap_action = SignalAction{.handler = 1};
     if (status.mask("SigCgt") >> (SIGTRAP - 1) & 1) {
         p.trap_action = SignalAction{};

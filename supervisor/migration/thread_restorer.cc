@@ -107,7 +107,8 @@ static void finish_call_at_home(DeputyThread& t, ThreadState& s) {
     // 516 would make this kernel resume the call with the deputy's arguments: 514 begins it anew with the guest's.
     auto restart = head.restart == 516 ? 514 : head.restart;
     s.regs.rax = static_cast<uint64_t>(restart ? -int64_t{restart} : head.result);
-    if (!restart) s.regs.orig_rax = ~uint64_t{0};
+    // A transfer that was made shorter for its frame goes on as one that was woken.
+    if (!restart && !fills_frame(head.result)) s.regs.orig_rax = ~uint64_t{0};
     if (late.time_left) (late.time_left->argument == 2 ? s.regs.rdx : s.regs.r10) = late.time_left->value;
 }
 

@@ -27,12 +27,14 @@ bool may_map_copy(int file, Features features) {
 CopyGuard::CopyGuard(const JobSetup& setup, Loop& loop, Link& link, KeptFiles& kept, ProcessTable& table)
     : setup_(setup), link_(link), kept_(kept), table_(table), next_check_(loop, [this] { check(); }) {
     link.lead_each_by(FrameType::mapping, [this] { return reports(); });
+    kept.run_in(loop, [this] { check(); });
 }
 
 // The next call of a single thread proves that its mapping exists. With several threads, only the node's maps do.
 Bytes CopyGuard::reports() {
     Bytes body;
     if (!setup_.node_features.bits) return body;  // Protocol 30 has no such message.
+    kept_.follow_modifications();
     for (auto& copy : kept_.copies()) {
         if (!next_check_.is_set()) next_check_.ring_in(std::chrono::seconds(1));
         auto& key = copy.key();
@@ -47,6 +49,7 @@ Bytes CopyGuard::reports() {
 }
 
 void CopyGuard::check() {
+    kept_.follow_modifications();
     for (auto& copy : kept_.copies())
         if (copy.is_stale()) copy.report_again();
     if (link_.fd() >= 0) link_.send_leader();

@@ -1,4 +1,5 @@
 // What home has a word in of a guest's memory: whether it may be locked, and mappings of files.
+#include "loader/dump/mapping_locks.h"
 #include "supervisor/mm/deputy_mappings.h"
 
 #include <fcntl.h>
@@ -139,6 +140,9 @@ void DeputyMappings::answer_served_mmap(Thread& t, int number) {
 
 void DeputyMappings::answer_with_key(Thread& t, UniqueFd file) {
     auto args = t.call.active()->call.guest;
+    const bool is_code = (args[2] & PROT_EXEC) || (args[3] & MAP_DENYWRITE);
+    if (!is_code && holds_open_file_lock(t.tid, static_cast<int>(args[4])))
+        return reply(t, {0, kComeHome}, std::as_bytes(std::span(kMapsLockedFile)));
     auto key = file_server_.register_file(t.process->pid, std::move(file));
     if (!key) return reply(t, {0, kComeHome}, std::as_bytes(std::span(key.error().what)));
     std::string_view why;

@@ -1,9 +1,11 @@
 // Files that guests have mapped shared while they are away (shared_files.h): when one is taken in, when its changes are
 // told, when it is over.
 #include <fcntl.h>
+#include <sys/file.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
+#include "loader/dump/mapping_locks.h"
 #include "loader/dump/original_files.h"
 #include "loader/os/local_files.h"
 #include "protocol/base/kernel_abi.h"
@@ -99,6 +101,12 @@ Status DeputyMappings::send_arrival(Process& p, View image) {
     return {};
 }
 
+static bool takes_open_file_lock(const HomeCall& call) {
+    auto command = static_cast<int>(call.guest[1]);
+    if (call.nr == SYS_flock) return !(command & LOCK_UN);
+    return call.nr == SYS_fcntl && (command == F_OFD_SETLK || command == F_OFD_SETLKW);
+}
+
 std::string_view DeputyMappings::why_only_at_home(const Thread& t, const HomeCall& call) {
     auto is_on_node = [&](int number, bool is_passed) {
         auto file = borrow_descriptor(t, number);
@@ -110,6 +118,11 @@ std::string_view DeputyMappings::why_only_at_home(const Thread& t, const HomeCal
     };
     if (std::ranges::count_if(call.passed, [&](int number) { return is_on_node(number, true); }))
         return "it sends a descriptor of a file that is mapped shared";
+    if (takes_open_file_lock(call)) {
+        struct stat facts{};
+        bool is_known = cached_stat(fmt::format("/proc/{}/fd/{}", t.tid.value, static_cast<int>(call.guest[0])), facts);
+        if (is_known && !kept_.path_of(t.process->pid, facts.st_dev, facts.st_ino).empty()) return kMapsLockedFile;
+    }
     constexpr std::array kLeaseCommands{F_SETLEASE, F_GETLEASE, F_SETOWN, F_GETOWN, F_SETOWN_EX, F_GETOWN_EX, F_SETSIG};
     bool uses_lease = call.nr == SYS_fcntl && std::ranges::count(kLeaseCommands, static_cast<int>(call.guest[1]));
     if (uses_lease && !shared_.empty() && is_on_node(static_cast<int>(call.guest[0]), false))

@@ -37,7 +37,6 @@ void add_earlier_stays(DeputyThread& t, const HomeCall& call, int64_t result) {
     MailboxMemory memory(t);
     if (reads_usage(call.nr)) p.usage.add_to_answer(call.nr, call.deputy, result, memory, is_reaped);
     if (!reads_cpu_time(call.nr, call.guest)) return;
-    p.remote_cpu.note_read();
     p.remote_cpu.add_to_answer(p.pid, t.tid, call.nr, call.deputy, memory, RemoteCpuTime::Clocks::of_threads,
                                p.ids.finder());
 }

@@ -15,6 +15,7 @@
 #include "loader/os/mount_kinds.h"
 #include "supervisor/host/directly_used_file.h"
 #include "supervisor/host/served_file.h"
+#include "supervisor/process/file_writers.h"
 #include "supervisor/process/migration_registry.h"
 
 namespace omx {
@@ -31,6 +32,7 @@ const KeptFiles::Files& KeptFiles::files_of(HomePid pid) const {
 }
 
 std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd) {
+    follow_modifications();  // Earlier ones do not concern this version.
     auto file = open_[{key.device, key.inode}].lock();
     auto now = file ? key_of(file->get()) : fail("");
     if (!now || identity(*now) != identity(key)) {                 // a file server may have given that number to another one
@@ -42,7 +44,31 @@ std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd)
         file = std::make_shared<UniqueFd>(std::move(own));
     }
     keep(pid, key, file);
+    watch_for_modifications(key, fd, file->get());
     return file;
+}
+
+// Programs and the system's files are replaced, not rewritten. Without a watch, the file is checked before each frame.
+void KeptFiles::watch_for_modifications(const FileKey& key, int fd, int kept) {
+    const FileId id{key.device, key.inode};
+    struct stat facts{};
+    if (fstat(fd, &facts) < 0 || (facts.st_mode & S_IXUSR)) return;
+    bool is_watched = modifications_.has(id);
+    if (!is_watched) {
+        auto system = file_system_of(fd);
+        if (system.stamps == FileSystem::Stamps::immutable || is_installed(link_of_descriptor(fd), facts)) return;
+        is_watched = system.notifies && modifications_.add(id, kept);
+    }
+    auto now = key_of(fd).value_or(key);
+    if (!is_watched || now.bytes != key.bytes || now.mtime_ns != key.mtime_ns) watch_versions_of(id);
+}
+
+void KeptFiles::follow_modifications() {
+    for (auto [id, is_modified] : modifications_.take_events()) {
+        watch_versions_of(id);
+        for (auto& copy : copies_)
+            if (is_modified && copy.is_of(id.device, id.inode)) copy.outdate();
+    }
 }
 
 void KeptFiles::keep(HomePid pid, const FileKey& key, std::shared_ptr<UniqueFd> file) {
@@ -71,11 +97,15 @@ bool KeptFiles::watch(WatchedCopy::Grant grant, const FileKey& key, int readable
     return true;
 }
 
-void KeptFiles::watch_private_mappings(int fd, const std::function<uint64_t(HomePid)>& calls_of) {
+void KeptFiles::watch_private_mappings(int fd) {
     struct stat facts{};
     if (!cached_stat(fd, facts) || !open_.contains({facts.st_dev, facts.st_ino})) return;
-    FileId id{facts.st_dev, facts.st_ino};
     if (!is_path_only(fd)) outlast_tick(fd);
+    watch_versions_of({facts.st_dev, facts.st_ino});
+    if (is_path_only(fd)) outdate_copies_of(fd);
+}
+
+void KeptFiles::watch_versions_of(FileId id) {
     for (auto& [pid, its] : of_) {
         if (path_of(pid, id.device, id.inode).empty()) continue;
         for (auto& [version, file] : its.own()) {
@@ -84,10 +114,9 @@ void KeptFiles::watch_private_mappings(int fd, const std::function<uint64_t(Home
             file.watched = true;
             FileKey key{.device = id.device, .inode = id.inode, .bytes = bytes, .mtime_ns = mtime_ns, .ctime_ns = ctime_ns};
             auto* copy = copy_of(version);
-            (copy ? *copy : copies_.emplace_back(key, file.fd)).note_grant({pid, calls_of(pid)});
+            (copy ? *copy : copies_.emplace_back(key, file.fd)).note_grant({pid, calls_of_(pid)});
         }
     }
-    if (is_path_only(fd)) outdate_copies_of(fd);
 }
 
 bool KeptFiles::has_copy(uint64_t device, uint64_t inode) const {
@@ -150,6 +179,8 @@ void KeptFiles::forget_closed() {
         return std::ranges::any_of(of_, [&](auto& each) { return is_watched(each.first, copy.key()); });
     };
     std::erase_if(copies_, [&](auto& copy) { return !is_watched_by_any(copy); });
+    for (auto& [id, file] : open_)
+        if (file.expired()) modifications_.remove(id);
     std::erase_if(open_, [](auto& f) { return f.second.expired(); });
 }
 

@@ -15,6 +15,7 @@
 #include "loader/dump/capture.h"
 #include "protocol/wire/frames.h"
 #include "protocol/base/unique_fd.h"
+#include "supervisor/process/modification_watch.h"
 #include "supervisor/process/watched_copy.h"
 
 namespace omx {
@@ -23,7 +24,14 @@ class MigrationRegistry;
 
 class KeptFiles {
 public:
+    // `calls_of` tells how many calls a process has made.
+    explicit KeptFiles(std::function<uint64_t(HomePid)> calls_of = [](HomePid) { return 0; }) : calls_of_(std::move(calls_of)) {}
+
     void join(MigrationRegistry&);
+    // `on_change` has to lead to follow_modifications.
+    void run_in(Loop& loop, Loop::Handler on_change) { modifications_.run_in(loop, std::move(on_change)); }
+    // Checks the private mappings of the files that have been written to from now on.
+    void follow_modifications();
     // `fd` is open on the file of that key. Without effect if it can't be opened once more for reading: an open file
     // of the process's own must not live longer than natively (its locks, its right to write).
     // Returns our own open file, which can be read without changing the file's access time.
@@ -35,7 +43,7 @@ public:
     bool watch(WatchedCopy::Grant, const FileKey&, int readable);
     // The file has a writer, so its private mappings are checked too. `fd` is open on it. A served file shows no
     // change in time, so with an O_PATH descriptor they are stale at once.
-    void watch_private_mappings(int fd, const std::function<uint64_t(HomePid)>& calls_of);
+    void watch_private_mappings(int fd);
     std::vector<WatchedCopy>& copies() { return copies_; }
     bool has_copy(uint64_t device, uint64_t inode) const;
     void outdate_copies_of(int fd);
@@ -80,6 +88,8 @@ private:
         uint64_t question = 0;
         Files& own();
     };
+    void watch_for_modifications(const FileKey&, int fd, int kept);
+    void watch_versions_of(FileId);
     bool is_stale(const Files::value_type&);
     WatchedCopy* copy_of(const Identity&);
     const Files& files_of(HomePid) const;
@@ -88,6 +98,8 @@ private:
     std::unordered_map<HomePid, OfProcess> of_;
     std::map<FileId, std::weak_ptr<UniqueFd>> open_;
     std::vector<WatchedCopy> copies_;
+    ModificationWatch modifications_;
+    std::function<uint64_t(HomePid)> calls_of_;
 };
 
 }  // namespace omx

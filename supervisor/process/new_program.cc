@@ -152,11 +152,11 @@ Judgement judge_arguments(HomePid pid, AddressRange arguments) {
 }
 
 // Such a library may also come from outside the file.
-Judgement judge_preloaded(HomePid pid, AddressRange environment) {
+static SanitizerKind preloaded_sanitizer(HomePid pid) {
     constexpr std::string_view variable("\0LD_PRELOAD=", 12);
-    auto text = strings_in(pid, environment);
+    auto text = '\0' + text_of(pid, "environ");
     auto at = text.find(variable);
-    return at == text.npos ? Judgement{} : judge_sanitizer(sanitizer_named(text.c_str() + at + variable.size()));
+    return at == text.npos ? SanitizerKind::none : sanitizer_named(text.c_str() + at + variable.size());
 }
 
 std::string program_of(HomePid pid) {
@@ -183,7 +183,8 @@ Judgement judge_new_program(HomePid pid, bool privileged, LeakCheckers& leak_che
     if (traces_others(program))
         return {Hold::let_go, "it traces others, which no traced process's children let it"};
     if (served && !served->is_read) return {Hold::keep, "the server of its file has not let omxsup read it", !how.empty()};
-    if (auto kind = served ? served->sanitizer : leak_checkers.in(executable.get()); kind != SanitizerKind::none) return judge_sanitizer(kind);
+    auto kind = std::max(served ? served->sanitizer : leak_checkers.in(executable.get()), preloaded_sanitizer(pid));
+    if (kind != SanitizerKind::none) return judge_sanitizer(kind);
     return {Hold::keep, was_away ? "" : bound_to_home(pid), !how.empty()};
 }
 

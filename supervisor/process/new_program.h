@@ -37,8 +37,6 @@ std::string program_of(HomePid);
 // `privileged`: the supervisor may trace anybody, so that the kernel takes nothing from who it traces.
 // `was_away`: then it can't be bound to home, or it would have come home for that.
 Judgement judge_new_program(HomePid, bool privileged, LeakCheckers&, bool was_away);
-// The same for a sanitizer in the LD_PRELOAD of its environment, which lies there.
-Judgement judge_preloaded(HomePid, AddressRange environment);
 // A compiler that is to build for the CPU that it runs on, as with -march=native.
 Judgement judge_arguments(HomePid, AddressRange arguments);
 

@@ -49,7 +49,7 @@ std::string find_other_user(int fd, const std::function<bool(HomePid)>& is_in_gr
             auto maps_it = [&](const MapsEntry& e) {
                 bool is_remote = e.start - OMX_WINDOW_BASE < OMX_WINDOW_SPAN;
                 bool is_candidate = e.shared && (e.inode == file.st_ino || e.path == name);
-                return is_candidate && (!is_member || is_remote) && is_mapped_there(fd, e);
+                return is_candidate && (!is_member || is_remote) && may_be_mapped_there(fd, e);
             };
             // Descriptors first: a process may map the file and then close it, but not the other way round.
             if ((!is_member && has_descriptor_of(HomeTid(pid.value), fd)) || std::ranges::any_of(maps_of(pid), maps_it))

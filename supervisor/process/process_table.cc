@@ -22,6 +22,13 @@ DeputyThread& ProcessTable::add_thread(Process& p, HomeTid tid, unsigned slot) {
     return added;
 }
 
+size_t threads_away(const ProcessTable& table) {
+    size_t threads = 0;
+    for (const auto& [pid, p] : table.processes())
+        threads += p->state.is_remote() && !p->state.is_held_at_exec() ? p->threads.size() : 0;
+    return threads;
+}
+
 size_t ProcessTable::count_away() const {
     auto needs_us = [](auto& p) {
         return p.second->state.is_remote() || p.second->homecoming || p.second->departure || p.second->borrowed;

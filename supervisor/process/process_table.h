@@ -43,4 +43,6 @@ private:
     std::unordered_map<HomeTid, Thread*> threads_;
 };
 
+size_t threads_away(const ProcessTable&);
+
 }  // namespace omx

@@ -25,28 +25,6 @@
 namespace omx {
 
 namespace {
-constexpr uint64_t kRedZoneBytes = 128;
-
-// A copy of all iovecs might not fit on the stack. So the piece that is begun is one call, and the pieces behind it,
-// the tail, are another.
-struct RestFrame {
-    uint64_t nr = 0;
-    std::array<uint64_t, 4> args{};
-    uint64_t return_to = 0;
-    uint64_t done = 0;
-    uint64_t minus_tail_start = 0;  // 0 if there is no second call.
-    std::array<uint64_t, 2> tail_args{};
-    iovec begun{};
-    msghdr begun_message{}, tail_message{};
-};
-static_assert(offsetof(RestFrame, nr) == OMX_WAIT_NR && offsetof(RestFrame, args) == OMX_WAIT_ARGS);
-static_assert(offsetof(RestFrame, return_to) == OMX_WAIT_RETURN && offsetof(RestFrame, done) == OMX_REST_DONE);
-static_assert(offsetof(RestFrame, minus_tail_start) == OMX_REST_MINUS_TAIL_START);
-static_assert(offsetof(RestFrame, tail_args) == OMX_REST_TAIL_ARGS);
-static_assert(sizeof(RestFrame) + kRedZoneBytes == OMX_REST_DEPTH);
-
-bool has_message(uint64_t nr) { return nr == SYS_sendmsg || nr == SYS_recvmsg; }
-
 bool has_our_vdso_at(uint64_t vdso, ProcessMemory& memory) {
     std::array<std::byte, 48> code{};
     return memory.read(GuestAddr(vdso + rest_call_offset()), code) == code.size() &&
@@ -109,39 +87,14 @@ bool may_be_interrupted(HomePid pid, const user_regs_struct& regs, ProcessMemory
             return false;
     }
 }
-
-// Fills in the frame at `at` and the arguments for a call with iovecs. False: its message cannot be read.
-bool plan_pieces(const LongWrite& w, ProcessMemory& memory, uint64_t at, RestFrame& frame, user_regs_struct& regs) {
-    bool in_message = has_message(frame.nr);
-    auto message = in_message ? message_of(w.regs, memory) : msghdr{};
-    if (!message) return false;
-    uint64_t pieces_at = in_message ? reinterpret_cast<uint64_t>(message->msg_iov) : w.regs.rsi;
-    auto arguments = [&](msghdr& own, size_t offset, uint64_t pieces, uint64_t count) {
-        own.msg_iov = reinterpret_cast<iovec*>(pieces), own.msg_iovlen = count;
-        return in_message ? std::array<uint64_t, 2>{at + offset, w.regs.rdx} : std::array<uint64_t, 2>{pieces, count};
-    };
-    size_t tail = 0;
-    uint64_t tail_start = 0;
-    while (tail_start < w.done) tail_start += w.pieces[tail++].iov_len;
-    frame.tail_args = arguments(frame.tail_message, offsetof(RestFrame, tail_message), pieces_at + tail * sizeof(iovec),
-                                w.pieces.size() - tail);
-    auto first = frame.tail_args;
-    if (uint64_t left = tail_start - w.done) {
-        auto& piece = w.pieces[tail - 1];
-        frame.begun = {static_cast<std::byte*>(piece.iov_base) + (piece.iov_len - left), left};
-        first = arguments(frame.begun_message, offsetof(RestFrame, begun_message), at + offsetof(RestFrame, begun), 1);
-        if (tail_start < w.total) frame.minus_tail_start = -tail_start;
-    }
-    regs.rsi = first[0], regs.rdx = first[1];
-    return true;
-}
 }  // namespace
 
 bool can_finish_in_frame(const DeputyThread& t, const user_regs_struct& regs) {
     auto pid = t.process->pid;
+    constexpr size_t kFrameBytes = OMX_REST_DEPTH - 128;  // The rest is the red zone.
     TraceeMemory memory(t.tid);
     return may_be_interrupted(pid, regs, memory) && !has_time_out(pid, regs) && vdso_of(t, memory) &&
-           memory.writable(GuestAddr(regs.rsp - OMX_REST_DEPTH), sizeof(RestFrame)) == sizeof(RestFrame);
+           memory.writable(GuestAddr(regs.rsp - OMX_REST_DEPTH), kFrameBytes) == kFrameBytes;
 }
 
 std::optional<user_regs_struct> enter_rest_frame(const DeputyThread& t, const LongWrite& w, ProcessMemory& memory) {
@@ -151,16 +104,8 @@ std::optional<user_regs_struct> enter_rest_frame(const DeputyThread& t, const Lo
 
 std::optional<user_regs_struct> write_rest_frame(HomePid pid, const LongWrite& w, uint64_t vdso,
                                                  ProcessMemory& memory) {
-    auto regs = w.pieces.empty() ? rest_of_write(w, memory) : begun_anew(w);
-    RestFrame frame{.nr = regs.rax,
-                    .args = {w.regs.rdi, w.regs.rsi, w.regs.rdx, w.regs.r10},
-                    .return_to = w.regs.rip,
-                    .done = w.done};
-    if (events_before_rest(pid, frame.nr, regs.rdi)) regs.rdi = marked_as_rest(regs.rdi);
-    regs.rsp -= OMX_REST_DEPTH;
-    regs.rip = vdso + rest_call_offset();
-    if (!w.pieces.empty() && !plan_pieces(w, memory, regs.rsp, frame, regs)) return std::nullopt;
-    if (memory.write(GuestAddr(regs.rsp), std::as_bytes(std::span(&frame, 1))) != sizeof frame) return std::nullopt;
+    auto regs = push_rest_frame(w, vdso, memory);
+    if (regs && events_before_rest(pid, regs->rax, regs->rdi)) regs->rdi = marked_as_rest(regs->rdi);
     return regs;
 }
 

@@ -76,7 +76,8 @@ bool WatchedCopy::is_stale() {
     if (is_stale_ || !file) return is_stale_;
     auto now = key_of(file->get()).value_or(key_);
     bool has_writer = lease_ && lease_->state() != FileLease::State::held;
-    if (has_writer || now.bytes != key_.bytes || now.mtime_ns != key_.mtime_ns) outdate();
+    // A writer can set the modification time back, but not the ctime.
+    if (has_writer || !now.same_content(key_)) outdate();
     return is_stale_;
 }
 

@@ -30,7 +30,7 @@ public:
 
     // `kept` keeps the file, and the copy is watched for as long as that lives. `readable` is needed only here.
     WatchedCopy(const FileKey&, std::weak_ptr<UniqueFd> kept, int readable);
-    // For private mappings. Only the size and the modification time are compared.
+    // For private mappings.
     WatchedCopy(const FileKey& key, std::weak_ptr<UniqueFd> kept) : key_(key), kept_(std::move(kept)) {}
 
     [[nodiscard]] const FileKey& key() const { return key_; }

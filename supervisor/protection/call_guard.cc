@@ -6,7 +6,6 @@
 
 #include <filesystem>
 
-#include "loader/os/automounts.h"
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
@@ -41,19 +40,6 @@ HomePid child_awaited_by(const CallHead& call) {
 
 // The supervisor would find its own descriptors there.
 bool names_descriptor(std::string_view path) { return path.starts_with("/dev/std") || path.contains("/fd/"); }
-
-// Before Linux 6.10 even O_PATH raises an event, so only the directory is opened where no link is in the way.
-bool is_stated_locally(const std::string& path, struct stat& facts, MountView& mounts) {
-    auto name = path.rfind('/') + 1;
-    auto directory = find_local_file(path.substr(0, name), mounts);
-    if (directory && own_automounts().manages(directory.get(), &path[name]))
-        return stat_local_file(path, facts, mounts);
-    struct statx found{};
-    constexpr int kFlags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
-    if (!directory || statx(directory.get(), &path[name], kFlags, STATX_TYPE | STATX_MNT_ID, &found) < 0) return false;
-    if (S_ISLNK(found.stx_mode) || mounts.of_file(found).is_served) return stat_local_file(path, facts, mounts);
-    return fstatat(directory.get(), &path[name], &facts, kFlags) == 0;
-}
 
 std::string exposure_by(uint32_t nr) {
     auto call = nr == SYS_futex ? "an access to shared memory" : fmt::format("{}()", call_name(nr));
@@ -113,7 +99,7 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
     if (names_descriptor(path)) return false;
     MountView mounts(head.tid);
     // A served path cannot be looked up, so there too only the result shows a FIFO or a device.
-    if (!is_stated_locally(seen, facts, mounts)) return !may_create;
+    if (!stat_without_event(seen, facts, mounts)) return !may_create;
     if (!S_ISREG(facts.st_mode) && !S_ISDIR(facts.st_mode)) return false;
     if ((flags & O_TRUNC) && !is_file_of_waiting_parent(p, facts)) return false;
     auto& undo = present(guest.epoch).undo;

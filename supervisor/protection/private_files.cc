@@ -2,8 +2,6 @@
 
 #include <sys/inotify.h>
 
-#include <cstring>
-
 #include "protocol/base/file_systems.h"
 #include "supervisor/host/file_lease.h"
 #include "supervisor/protection/file_sharers.h"
@@ -55,16 +53,11 @@ std::unique_ptr<PrivateFiles::Watch> PrivateFiles::watch(int file) {
 }
 
 void PrivateFiles::read_events() {
-    std::array<char, 4096> buffer{};
-    for (ssize_t bytes = 0; (bytes = read(inotify_.fd(), buffer.data(), buffer.size())) > 0;) {
-        inotify_event event{};
-        for (size_t at = 0; at + sizeof event <= static_cast<size_t>(bytes); at += sizeof event + event.len) {
-            std::memcpy(&event, &buffer.at(at), sizeof event);
-            if (auto known = uses_.find(event.wd); known != uses_.end()) add_event(known->second, event.mask);
-            if (!(event.mask & IN_Q_OVERFLOW)) continue;
-            for (auto& [number, uses] : uses_) uses.is_opened = uses.is_met = uses.is_closed = true;
-        }
-    }
+    inotify_.read_events([this](int watch, uint32_t mask) {
+        if (auto known = uses_.find(watch); known != uses_.end()) add_event(known->second, mask);
+        if (!(mask & IN_Q_OVERFLOW)) return;
+        for (auto& [number, uses] : uses_) uses.is_opened = uses.is_met = uses.is_closed = true;
+    });
 }
 
 }  // namespace omx

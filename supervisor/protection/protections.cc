@@ -101,6 +101,22 @@ void Protections::expose_intruded() {
         if (auto* p = table_.process(pid)) expose(*p, what, {}, true);
 }
 
+void Protections::note_input(Process& p, int file) {
+    auto* guest = find(p.pid);
+    if (!guest || !guest->epoch) return;
+    const bool is_recorded = guest->epoch->undo.inputs().add(p.pid, fmt::format("/proc/self/fd/{}", file));
+    if (!is_recorded) expose(p, "it has read too many files since its checkpoint");
+}
+
+void Protections::check_inputs(size_t most) {
+    std::vector<std::pair<HomePid, std::string>> outdated;
+    for (const auto& [pid, guest] : guests_)
+        if (auto same = guest->epoch ? present(guest->epoch).undo.inputs().check_some(pid, most) : Status(); !same)
+            outdated.emplace_back(pid, same.error().what);
+    for (const auto& [pid, what] : outdated)
+        if (auto* p = table_.process(pid)) expose(*p, what);
+}
+
 void Protections::end_epoch(Process& p) {
     auto* guest = find(p.pid);
     if (!guest || !guest->epoch) return;

@@ -80,6 +80,10 @@ public:
 
     void expose(Process&, const std::string& why, std::string_view call = {}, bool is_by_files = false);
     void expose_intruded();
+    // `file` is our descriptor for a file that the guest has opened without a call at home.
+    void note_input(Process&, int file);
+    // Exposes the guests whose inputs have changed. It looks at up to `most` files of each.
+    void check_inputs(size_t most);
     // No more pages of its newest checkpoint will come. If some are missing, the previous one takes its place.
     void fall_back(Process&);
     // Deletes its pages, which exposes it. Nothing may be writing or reading them.

@@ -90,6 +90,14 @@ UndoLog::Obstacles UndoLog::obstacles(const Context& context) {
     return obstacles_.emplace(found);
 }
 
+// False if there are too many.
+bool UndoLog::note_input(const Context& context, int number, Descriptor& descriptor) {
+    const bool can_read = (descriptor.flags & O_ACCMODE) != O_WRONLY && !(descriptor.flags & O_PATH);
+    if (descriptor.is_input || descriptor.kind != Descriptor::Kind::file || !can_read) return true;
+    descriptor.is_input = true;
+    return inputs_.add(context.pid, fmt::format("/proc/{}/fd/{}", context.pid.value, number));
+}
+
 bool UndoLog::rely_on_sharers(const Context& context, int number, int copy) {
     auto sleepers = context.sharers.find_sleepers({context.pid, number, copy, !context.must_be_certain}, context.scan);
     // A sharer of a served file may sleep with the offset's lock, which a rollback cannot test there.
@@ -109,6 +117,9 @@ bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind
     auto number = static_cast<int>(call.args[call.nr == SYS_mmap ? 4 : 0]);
     auto* descriptor = kind == CallClass::opens ? nullptr : look_up(context, number);
     if (!descriptor && kind != CallClass::opens) return is_not_open(context, number);
+    const bool may_read = kind == CallClass::reads || kind == CallClass::reads_at || kind == CallClass::seeks;
+    const bool is_recorded = !may_read || note_input(context, number, *descriptor);
+    if (!is_recorded) return false;
     bool is_admitted = false;
     switch (kind) {
         case CallClass::opens:
@@ -217,6 +228,7 @@ bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& 
         context.sharers.note_shared(number);
         return false;
     }
+    inputs_.ignore(descriptor.id);
     appended->number = number;
     pending.appended = appended;
     appended->repeat = appended->repeat.value_or(repeat) == repeat ? repeat : Repeat::never;
@@ -235,6 +247,7 @@ bool UndoLog::admit_repeated(const Context& context, const CallHead& call, Repea
     auto kind = file_call_of(call.nr, call.args);
     auto number = changed_descriptor(call);
     auto* descriptor = kind >= FileCall::writes ? look_up(context, number) : nullptr;
+    if (descriptor && kind != FileCall::closes) inputs_.ignore(descriptor->id);
     if (repeat == Repeat::progress && kind == FileCall::writes)
         return descriptor && changes_.keep(descriptor->id, repeat);
     // A lock that is held meanwhile may be what keeps others away from this file.
@@ -298,6 +311,7 @@ bool UndoLog::complete_repeated_open(const Context& context, const Pending& open
     known_.erase(number);
     auto* descriptor = look_up(context, number);
     if (!descriptor || descriptor->kind != Descriptor::Kind::file) return false;
+    inputs_.ignore(descriptor->id);
     descriptor->is_new = true;
     descriptor->is_rewritten = call.nr == SYS_creat || (call.args[call.nr == SYS_openat ? 2 : 1] & O_TRUNC);
     if (descriptor->is_rewritten) names_.note_rewritten(open.path);
@@ -328,11 +342,13 @@ void UndoLog::cut() {
     kept_files_ = 0;
     names_ = {};
     changes_.cut();
+    inputs_.cut();
 }
 
 void UndoLog::forget_before_cut() {
     originals_before_cut_.clear();
     changes_.forget_before_cut();
+    inputs_.forget_before_cut();
 }
 
 void UndoLog::remove_cut() {
@@ -341,6 +357,7 @@ void UndoLog::remove_cut() {
         originals_[number] = std::move(original);
     }
     changes_.remove_cut();
+    inputs_.remove_cut();
 }
 
 // An appended file is held already. Before Linux 6.10 even O_PATH would raise an event there.
@@ -378,7 +395,7 @@ bool UndoLog::complete_open(const Context& context, const CallHead& call, int nu
         auto* served = look_up(context, number);
         if (served) served->is_new = true;
         return served && served->kind == Descriptor::Kind::file &&
-               !(call.args[call.nr == SYS_openat ? 2 : 1] & O_CREAT);
+               !(call.args[call.nr == SYS_openat ? 2 : 1] & O_CREAT) && note_input(context, number, *served);
     }
     if (!copy) return false;
     auto& descriptor = known_[number] = describe(copy.get());
@@ -391,6 +408,7 @@ bool UndoLog::complete_open(const Context& context, const CallHead& call, int nu
         auto& watch = existing.mapped().watch;
         if (!watch || !FileLease::take(copy.get(), F_WRLCK) || watch->uses().is_closed) return false;
         watch.reset();
+        inputs_.ignore(descriptor.id);
         auto* emptied = changes_.track_size(copy.get(), descriptor.id, 0, context.private_files);
         if (emptied) emptied->truncated_as = std::move(existing.mapped().truncated_as);
         return emptied != nullptr;
@@ -399,7 +417,8 @@ bool UndoLog::complete_open(const Context& context, const CallHead& call, int nu
         return explain_own_open(context, number) || appended->is_kept ||
                changes_.keep(descriptor.id, appended->repeat.value_or(Repeat::never));
     return descriptor.kind != Descriptor::Kind::other &&
-           !is_consumed_by_reads(copy.get(), descriptor.kind == Descriptor::Kind::proc_file);
+           !is_consumed_by_reads(copy.get(), descriptor.kind == Descriptor::Kind::proc_file) &&
+           note_input(context, number, descriptor);
 }
 
 bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result) {
@@ -430,7 +449,7 @@ bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result) {
 bool UndoLog::admit_delegated_open(const Context& context, int number) {
     if (obstacles(context).may_hold_lock) return false;
     originals_.try_emplace(number);
-    known_[number] = {.kind = Descriptor::Kind::file, .flags = O_RDONLY, .is_new = true};
+    known_[number] = {.kind = Descriptor::Kind::file, .flags = O_RDONLY, .is_new = true, .is_input = true};
     return true;
 }
 
@@ -473,12 +492,12 @@ Result<std::map<int, UndoLog::Original>> UndoLog::roll_back(const Context& conte
 
 // The former address of each tracked offset tells the next supervisor which descriptors refer to it.
 void UndoLog::save(Parcel& parcel) const {
-    parcel.put(known_, originals_, changes_, names_, kept_files_);
+    parcel.put(known_, originals_, changes_, names_, inputs_, kept_files_);
     for (const auto& offset : changes_.offsets()) parcel.put(std::bit_cast<uintptr_t>(offset.get()));
 }
 
 void UndoLog::load(Parcel& parcel) {
-    parcel.get(known_, originals_, changes_, names_, kept_files_);
+    parcel.get(known_, originals_, changes_, names_, inputs_, kept_files_);
     std::map<uintptr_t, TrackedOffset*> moved;
     for (const auto& offset : changes_.offsets()) moved[parcel.take<uintptr_t>()] = offset.get();
     for (auto& [number, descriptor] : known_) descriptor.offset = moved[std::bit_cast<uintptr_t>(descriptor.offset)];

@@ -6,6 +6,7 @@
 #include "supervisor/protection/call_classes.h"
 #include "supervisor/protection/file_changes.h"
 #include "supervisor/repeats/file_calls.h"
+#include "supervisor/repeats/input_files.h"
 #include "supervisor/repeats/name_history.h"
 
 namespace omx {
@@ -39,6 +40,7 @@ public:
     // For a call that has no effect if it fails. `complete` reports its success.
     void expect_failure(const CallHead& call) { pending_[call.tid] = {.call = call, .kind = CallClass::barrier}; }
     NameHistory& names() { return names_; }
+    InputFiles& inputs() { return inputs_; }
     Repeats& repeats() { return changes_.repeats(); }
     // Whether a file is still open that a repeated open has created or emptied.
     [[nodiscard]] bool is_rewriting() const;
@@ -88,7 +90,7 @@ private:
         bool is_new = false;        // Its open file has been made since the checkpoint.
         bool is_rewritten = false;  // A second run creates or empties its file again.
         bool is_deleted = false;
-        bool is_locked = false, is_checked_for_sharers = false;
+        bool is_locked = false, is_checked_for_sharers = false, is_input = false;
         TrackedOffset* offset = nullptr;
     };
     struct Pending {
@@ -114,6 +116,7 @@ private:
     static Descriptor describe(int file, bool is_served = false);
     Descriptor* look_up(const Context&, int number);
     Obstacles obstacles(const Context&);
+    bool note_input(const Context&, int number, Descriptor&);
     bool rely_on_sharers(const Context&, int number, int copy);
     bool admit_close(const Context&, int number, bool is_repeated = false);
     bool admit_move(const Context&, Pending&, Descriptor&);
@@ -131,6 +134,7 @@ private:
     std::map<HomeTid, Existing> existing_;
     FileChanges changes_;
     NameHistory names_;
+    InputFiles inputs_;
     std::optional<Obstacles> obstacles_;
     size_t kept_files_ = 0;
 };

@@ -17,6 +17,8 @@ namespace {
 constexpr double kLongestRest = 1, kRetry = 0.1;
 // A checkpoint this short sends too little to matter for the link.
 constexpr double kSmallPause = 0.025;
+// This only brings a checkpoint forward in time. A rollback looks at all inputs.
+constexpr size_t kInputsPerCheck = 64;
 constexpr unsigned kMostMisses = 5, kMostRefusals = 3;
 
 // A young task's first effect and its removal of a file mostly come just before its exit, and a pipe just before a
@@ -46,6 +48,10 @@ void CheckpointPlanner::tick() {
     protections_.expose_intruded();
     session_.silence().stay_alert();
     double now = monotonic_seconds(), next = now + kLongestRest;
+    if (now >= next_input_check_) {
+        next_input_check_ = now + kLongestRest / 2;
+        protections_.check_inputs(kInputsPerCheck);
+    }
     std::vector<HomePid> pids;
     for (const auto& [pid, guest] : protections_.all()) pids.push_back(pid);
     for (auto pid : pids)

@@ -60,7 +60,7 @@ private:
     Checkpointer& checkpointer_;
 
     Alarm timer_;
-    double rings_at_ = 0;
+    double rings_at_ = 0, next_input_check_ = 0;
     std::unordered_map<HomePid, Recall> recalls_;
 };
 

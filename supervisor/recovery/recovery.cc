@@ -135,6 +135,9 @@ bool Recovery::step(Process& p, Rollback& rollback) {
         bool holds_output = late_writes_.output().holds([&](auto author) { return author.pid == p.pid; });
         if (p.stopped || holds_output) return false;
         if (auto calls = stop_calls(p, guest->epoch->checkpoint); calls != Calls::over) return calls == Calls::changed;
+        auto inputs = guest->epoch->undo.inputs().check_for_rollback(p.pid);
+        if (inputs && !*inputs) on_failure(p, inputs->error().what);
+        if (!inputs || !*inputs) return false;
         if (!end_newer_threads(p, guest->epoch->checkpoint)) roll_back(p, rollback);
         return true;
     }

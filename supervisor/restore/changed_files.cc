@@ -125,7 +125,8 @@ Status ChangedFiles::truncate() const {
         if (!rest) return fail(fmt::format("{} cannot be truncated: {}", path, rest.error().what));
         // The line would land in the very file otherwise.
         struct stat ours{}, its{};
-        if (fstat(STDERR_FILENO, &ours) == 0 && stat(data->path.text().c_str(), &its) == 0 && ours.st_ino == its.st_ino)
+        if (fstat(STDERR_FILENO, &ours) == 0 && stat(data->path.text().c_str(), &its) == 0 &&
+            FileId{ours.st_dev, ours.st_ino} == FileId{its.st_dev, its.st_ino})
             continue;
         print_to_stderr("omxsup: {} is cut to {} bytes, and the rest is in {}\n", path, data->stamp.bytes,
                         printable(*rest));

@@ -118,7 +118,7 @@ Result<std::vector<HeldProcess>> take_parked(const SavedJob& job, const JobInit&
         }
         // The kernel's CPU clocks begin at zero, so the supervisor adds the time so far.
         held.remote_cpu.report(held.pid, held.threads.front(), process.cpu);
-        held.remote_cpu.commit(), held.remote_cpu.note_read();
+        held.remote_cpu.commit();
         if (!process.is_dumpable)
             make_non_dumpable(*std::ranges::find(parked, held.threads.front(), &ParkedThread::tid));
         // A job that was suspended as a whole is meant to go on.

@@ -63,7 +63,7 @@ Status store_window(HomeTid tid, AddressRange range, uint64_t offset, PageRuns& 
 Result<uint32_t> FileContents::add(Use use, int fd, SavedObject object) {
     struct stat facts{};
     fstat(fd, &facts);
-    auto [known, is_new] = indices_.try_emplace({use, {facts.st_dev, facts.st_ino}}, objects_.size());
+    auto [known, is_new] = indices_.try_emplace({use, {{facts.st_dev, facts.st_ino}}}, objects_.size());
     if (!is_new) return known->second;
     UniqueFd file(open(fmt::format("/proc/self/fd/{}", fd).c_str(), O_RDONLY | O_CLOEXEC));
     if (!file) return fail_errno("which cannot be read");
@@ -104,7 +104,7 @@ Result<uint32_t> FileContents::add_mapped_file(int fd, const MapsEntry& mapping,
     bool is_installed = lies_below(mapping.path, {"/usr/", "/lib", "/etc/", "/opt/", "/var/cache/"});
     bool is_copied =
         is_code || (is_installed && bytes <= kInstalledFileBytes) || (!mapping.shared && bytes <= kSmallFileBytes);
-    if (is_output || !is_copied || indices_.contains({Use::data, {facts.st_dev, facts.st_ino}}))
+    if (is_output || !is_copied || indices_.contains({Use::data, {{facts.st_dev, facts.st_ino}}}))
         return add_data_file(fd, mapping.path, is_output);
     auto index = add(Use::library, fd, SavedLibrary{.path = RawText(mapping.path)});
     if (auto* ranges = index ? &sources_[*index].ranges : nullptr)
@@ -114,14 +114,15 @@ Result<uint32_t> FileContents::add_mapped_file(int fd, const MapsEntry& mapping,
 
 std::optional<uint32_t> FileContents::find_unnamed_file(const MapsEntry& mapping) const {
     for (const auto& [key, index] : indices_)
-        if (key.first == Use::unnamed && key.second.inode == mapping.inode &&
+        if (key.first == Use::unnamed && key.second.numbers.inode == mapping.inode &&
             is_mapped_there(sources_.at(index).file.get(), mapping))
             return index;
     return std::nullopt;
 }
 
 uint32_t FileContents::add_shared_memory(HomeTid tid, const MapsEntry& mapping, const Ranges& holes) {
-    auto [known, is_new] = indices_.try_emplace({Use::memory, mapping.id()}, objects_.size());
+    MountView mounts(tid);
+    auto [known, is_new] = indices_.try_emplace({Use::memory, MappedFileId::of(mapping, mounts)}, objects_.size());
     if (is_new) objects_.emplace_back(SavedUnnamedFile{.name = RawText(kSharedMemoryName), .mode = ACCESSPERMS});
     auto& bytes = std::get<SavedUnnamedFile>(objects_[known->second]).bytes;
     bytes = std::max(bytes, mapping.offset + (mapping.end - mapping.start));

@@ -4,6 +4,7 @@
 #include <map>
 
 #include "loader/os/address_ranges.h"
+#include "loader/procfs/mapped_file_id.h"
 #include "loader/procfs/maps.h"
 #include "supervisor/savefile/save_writer.h"
 
@@ -44,7 +45,7 @@ private:
         std::vector<Window> windows;  // Of memory without a descriptor.
     };
     enum class Use : uint8_t { data, library, unnamed, memory };
-    using Key = std::pair<Use, FileId>;
+    using Key = std::pair<Use, MappedFileId>;
 
     Result<uint32_t> add(Use, int fd, SavedObject);
     Status write_data_file(SavedDataFile&, Source&, SaveWriter&, TransferMeter&);

@@ -47,7 +47,7 @@ std::string other_name_of(const MapsEntry& mapping, OutsideHolders& outside) {
         if (entry->d_ino != mapping.inode || entry->d_type == DT_DIR) continue;
         auto path = (directory / std::data(entry->d_name)).string();
         UniqueFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOFOLLOW));
-        if (file && is_mapped_there(file.get(), mapping)) return path;
+        if (file && may_be_mapped_there(file.get(), mapping)) return path;
     }
     return mapping.path;
 }

@@ -8,6 +8,7 @@
 #include "loader/dump/held_files.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
+#include "loader/procfs/mapped_file_id.h"
 
 namespace omx {
 
@@ -43,7 +44,9 @@ std::optional<HomePid> OutsideHolders::sharer_of(const std::string& link, int fd
 }
 
 std::optional<std::string> OutsideHolders::name_within_job(const MapsEntry& mapping) const {
-    return names_.contains(mapping.id()) ? std::optional(names_.at(mapping.id())) : std::nullopt;
+    MountView mounts;
+    const bool is_unique = MappedFileId::of(mapping, mounts).path.empty();
+    return is_unique && names_.contains(mapping.id()) ? std::optional(names_.at(mapping.id())) : std::nullopt;
 }
 
 std::optional<HomePid> OutsideHolders::mapper_of(const MapsEntry& mapping) {

@@ -171,7 +171,13 @@ bool SignalRouter::reads_clock_first(Thread& t, int signal) {
     user_regs_struct regs;
     if (!t.call.is_at_home() || p.fresh || p.borrowed || !tracee::registers(t.tid, regs)) return false;
     if (!p.vdsos) p.vdsos = vdsos_of(t.tid);
-    if (signal >= kFirstRealTime && p.vdsos->hold(regs)) {
+    if (!p.vdsos->hold(regs)) return false;
+    // A step would reset an ignored SIGTRAP. A move then looks for the handler's frame instead.
+    if (TaskStatus(t.tid).mask("SigIgn") & bit(SIGTRAP)) {
+        p.untraced_before = true;
+        return false;
+    }
+    if (signal >= kFirstRealTime) {
         bool lives = step_out_keeping_signal(t.tid, regs, *p.vdsos);
         if (lives && t.to_stop) tracee::interrupt(t.tid);
         return !lives;

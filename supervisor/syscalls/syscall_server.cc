@@ -1,7 +1,9 @@
 // A guest's call at home: checked against table and policy, laid out in the deputy's slot, posted, collected, answered.
+#include "supervisor/base/reasons.h"
 #include "supervisor/syscalls/syscall_server.h"
 
 #include <fcntl.h>
+#include <linux/close_range.h>
 #include <linux/futex.h>
 #include <linux/magic.h>
 #include <linux/nsfs.h>
@@ -62,10 +64,19 @@ bool changes_identity(uint32_t nr, const CallArgs& args) {
     }
 }
 
+// The caches and delegations know one descriptor table and one working directory for each process.
+bool sets_thread_apart(const DeputyThread& t, const CallHead& head) {
+    auto is_other = [&](auto& each) { return each.first != t.tid && !each.second->call.has_ended() && !each.second->exit_expected; };
+    bool unshares = head.nr == SYS_unshare ? head.args[0] & (CLONE_FS | CLONE_FILES | CLONE_NEWNS) : head.args[2] & CLOSE_RANGE_UNSHARE;
+    return unshares && std::ranges::any_of(t.process->threads, is_other);
+}
+
+bool counts_kept_pages(uint64_t resource) { return resource == RLIMIT_AS || resource == RLIMIT_DATA; }
+
 bool limits_own_addresses(const DeputyThread& t, const CallHead& head) {
-    if (head.nr != SYS_prlimit64) return head.nr == SYS_setrlimit && head.args[0] == RLIMIT_AS;
+    if (head.nr != SYS_prlimit64) return head.nr == SYS_setrlimit && counts_kept_pages(head.args[0]);
     auto target = static_cast<pid_t>(head.args[0]);
-    return head.args[1] == RLIMIT_AS && head.args[2] != 0 && (!target || t.process->threads.contains(t.process->ids.find(target)));
+    return counts_kept_pages(head.args[1]) && head.args[2] != 0 && (!target || t.process->threads.contains(t.process->ids.find(target)));
 }
 
 // Another process may have set the limit, of which the kernel gives no notice.
@@ -235,6 +246,10 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
             return mappings_.sync_shared(t, *head, from);
         case SYS_getsid:
             if (static_cast<pid_t>(head->args[0]) == kAsksForSupervisor) return answer_without_deputy(*head, from, {.result = getpid()});
+            break;
+        case SYS_unshare:
+        case SYS_close_range:
+            if (sets_thread_apart(t, *head)) return send_caller_home(t, *head, from, kThreadHasOwnTables);
             break;
         case SYS_setns:
             if (leads_to_own_numbers(t, *head)) return send_caller_home(t, *head, from, kOwnNumbers);

@@ -93,5 +93,5 @@ def case_forks_wait_for_memory(ctx):
         sub task { return if fork; vec($memory, 60 << 20, 8) = 1; 1 until (times)[0] > 0.1; print 1; exit }
         task; wait; task for 1..9; 1 while wait > 0"""
     with tight_home(ctx, 200) as site:
-        job = site.cluster.start(ctx.stage.omxsup, "run", "perl", "-e", program)
+        job = site.cluster.start(ctx.stage.omxsup, "run", "--wide", "perl", "-e", program)
         ctx.expect(output_of(ctx, job) == b"1" * 10, "the kernel has killed some")

@@ -44,10 +44,9 @@ def case_node_that_asks_for_too_much(ctx):
     """Each limit ends the job with one line, whoever of it is there."""
     run, node = [ctx.stage.omxsup, "run"], ctx.stage.node()
     script = "for i in 1 2 3 4 5; do sleep 9 & done; wait"
-    for limit, command in {"deputies=3": ["sh", "-c", script], "files=1": ["true"]}.items():
-        status, out, err = ctx.run([*run, "--on", node.address, "--limit", limit, "--", *command])
-        ctx.expect(status == 125 and re.fullmatch(rb"omxsup: node \S+ asks for too much: more than \d [^\n]+\n", err),
-                   f"{limit}: status {status}, {out!r} {err!r}")
+    status, out, err = ctx.run([*run, "--on", node.address, "--limit", "deputies=3", "--", "sh", "-c", script])
+    ctx.expect(status == 125 and re.fullmatch(rb"omxsup: node \S+ asks for too much: more than \d [^\n]+\n", err),
+               f"deputies: status {status}, {out!r} {err!r}")
     flood = ["--limit", "queue-bytes=1000000"]
     fake, process = fake_job(ctx, ["sleep", "9"], *flood)
     try:

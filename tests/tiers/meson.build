@@ -14,7 +14,7 @@ busy_guests = '''
   transfers_all_at_once unblocked_signals_come_at_once uses_descriptors_at_random uses_files_at_random
   uses_memory_at_random uses_processes_at_random uses_signals_at_random walks_while_it_changes
   writes_while_a_timer_rings uses_delegated_files_at_random counts_under_shared_locks threads_ignore_traps
-  raises_traps_beside_a_thread
+  raises_traps_beside_a_thread transfers_more_than_a_frame
 '''.split()
 
 # One run sleeps for about a second or more.

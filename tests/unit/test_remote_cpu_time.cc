@@ -45,13 +45,11 @@ TEST_CASE("remote CPU time: the stays of threads add up, and one that is rolled 
     CHECK(added_seconds(time, kOther, CLOCK_MONOTONIC, all) == 0);
 }
 
-TEST_CASE("remote CPU time: calls at home are watched only if the program has read its time on a node") {
+TEST_CASE("remote CPU time: calls at home are watched once the program has been on a node") {
     RemoteCpuTime time;
     CHECK_FALSE(time.must_be_added_at_home());
     report_stay(time, 3);
     time.commit();
-    CHECK_FALSE(time.must_be_added_at_home());
-    time.note_read();
     CHECK(time.must_be_added_at_home());
 }
 
@@ -60,7 +58,6 @@ TEST_CASE("remote CPU time: the thread that executes a program keeps its time un
     RemoteCpuTime before;
     report_stay(before, 3);
     before.commit();
-    before.note_read();
     RemoteCpuTime time(kTimedPid, before.past_exec(kOther));
     CHECK(time.must_be_added_at_home());
     CHECK(added_seconds(time, kMain, CLOCK_THREAD_CPUTIME_ID, all) == 2);

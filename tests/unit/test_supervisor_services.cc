@@ -44,7 +44,7 @@ struct Services : LinkPair {
                         {.end_job = [this](auto&, auto& last_words) { session.go_down(last_words); },
                          .hear_link = [] { return false; }}};
     OldCopies old_copies{link, session};
-    FileServer files{link, stats, kept, table, session};
+    FileServer files{link, stats, kept, table, session, JobLimits().files};
     DeputyProcess& process = add(table, kPid);
 
     uint64_t serve(std::string_view text) {

@@ -27,6 +27,10 @@ struct QueueBench {
         site.fit = &fits.emplace_back(NodeFit{.name = name});
         sites.push_back(site);
     }
+    void widen() {
+        task.is_wide = true;
+        sites[kHomeSite].cpus = 8;
+    }
     void need(float bytes) { task.usual_bytes = task.run.memory_bytes = bytes; }
     // A letter for each verdict: the node's, h for home, w for a wait, and ! for a start without room.
     std::string tell(TaskNews news, ClientId job = 1) {
@@ -110,6 +114,7 @@ TEST_CASE_FIXTURE(QueueBench, "tasks go to few nodes, and only to the free CPUs 
 
 TEST_CASE_FIXTURE(QueueBench, "the tasks of all jobs wait until a machine has memory for them") {
     add_node("node", {.cpus = 8, .memory = {5 * kGb}});
+    task.is_stated = true;
     need(3 * kGb);
     CHECK(start(3) == "hnh");
     CHECK(start(1, 2) == "w");
@@ -118,7 +123,16 @@ TEST_CASE_FIXTURE(QueueBench, "the tasks of all jobs wait until a machine has me
     CHECK(tell({.ended = {2}}) == "n");
 }
 
+TEST_CASE_FIXTURE(QueueBench, "no task of a plain job waits for a guessed size") {
+    REQUIRE(start(1) == "h");
+    run_for(2, kComputing, 5 * kGb);
+    need(5 * kGb);
+    CHECK(start(2) == "hh");
+    CHECK(start(1, 2) == "h");
+}
+
 TEST_CASE_FIXTURE(QueueBench, "a task begins without room only if the others may be waiting for it") {
+    widen();
     need(3 * kGb);
     REQUIRE(start(3) == "hhw");
     SUBCASE("they compute") { CHECK(run_for(3600, kComputing, 3 * kGb).empty()); }
@@ -132,10 +146,14 @@ TEST_CASE_FIXTURE(QueueBench, "a task begins without room only if the others may
         CHECK(run_for(20, {}, 3 * kGb, {.awaits_clock = true}) == "!");
     }
     SUBCASE("they spin, and the forecast was too large") { CHECK(run_for(25, kComputing, kGb) == "h"); }
-    SUBCASE("they spin, and would use swap space natively") {
-        memory.free_swap = 2 * kGb;
-        CHECK(run_for(25, kComputing, 3 * kGb) == "h");
-    }
+}
+
+TEST_CASE_FIXTURE(QueueBench, "tasks with a given need that spin get the swap space that they would use natively") {
+    need(3 * kGb);
+    task.is_stated = true;
+    REQUIRE(start(3) == "hhw");
+    memory.free_swap = 2 * kGb;
+    CHECK(run_for(700, kComputing, 3 * kGb) == "h");
 }
 
 TEST_CASE_FIXTURE(QueueBench, "a stopped bystander holds up no task, and a suspended task stays in the queue") {
@@ -222,6 +240,7 @@ TEST_CASE_FIXTURE(QueueBench, "a held helper begins before the siblings of the t
 }
 
 TEST_CASE_FIXTURE(QueueBench, "a running task gives the size of its siblings, and the first of a kind never waits") {
+    widen();
     REQUIRE(start(1) == "h");
     run_for(2, kComputing, 5 * kGb);
     CHECK(start(1) == "w");
@@ -233,11 +252,12 @@ TEST_CASE_FIXTURE(QueueBench, "a running task gives the size of its siblings, an
 }
 
 TEST_CASE_FIXTURE(QueueBench, "a task with other arguments than its large sibling waits only in a burst") {
+    widen();
     REQUIRE(start(1) == "h");
     run_for(2, kComputing, 5 * kGb);
     task.shape++;
     REQUIRE(start(1) == "w");
-    SUBCASE("alone") { CHECK(run_for(1, kComputing, 5 * kGb) == "h"); }
+    SUBCASE("alone") { CHECK(run_for(3, kComputing, 5 * kGb) == "h"); }
     SUBCASE("with another") {
         start(1);
         CHECK(run_for(60, kComputing, 5 * kGb).empty());
@@ -245,6 +265,7 @@ TEST_CASE_FIXTURE(QueueBench, "a task with other arguments than its large siblin
 }
 
 TEST_CASE_FIXTURE(QueueBench, "a large earlier run does not make small ones take turns") {
+    widen();
     need(5 * kGb);
     REQUIRE(start(4) == "hwww");
     CHECK(run_for(2, kComputing, 1e6F) == "hhh");

@@ -1,0 +1,50 @@
+#include "loader/procfs/mapped_file_id.h"
+
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <bit>
+
+#include "loader/os/local_files.h"
+
+namespace omx {
+namespace {
+
+// The kernel's own shared memory is on a mount that no table lists.
+bool is_kernels_memory(const MapsEntry& mapping) {
+    return mapping.path.starts_with("/dev/zero") || mapping.path.starts_with("/memfd:") ||
+           mapping.path.starts_with("[anon_shmem:");
+}
+
+}  // namespace
+
+MappedFileId MappedFileId::of(const MapsEntry& mapping, MountView& mounts) {
+    const bool is_unique = is_kernels_memory(mapping) || mounts.of_device(mapping.id().device).system.has_unique_inodes;
+    return {mapping.id(), is_unique ? "" : mapping.path};
+}
+
+std::optional<MapsEntry> own_mapping_of(int fd) {
+    void* page = mmap(nullptr, 1, PROT_READ, MAP_PRIVATE, fd, 0);
+    if (page == MAP_FAILED) return std::nullopt;
+    auto maps = maps_of(HomeTid(gettid()));
+    munmap(page, 1);
+    auto found = std::ranges::upper_bound(maps, std::bit_cast<uint64_t>(page), {}, &MapsEntry::end);
+    return found == maps.end() ? std::nullopt : std::optional(*found);
+}
+
+bool may_be_mapped_there(int fd, const MapsEntry& mapping) {
+    struct stat facts{};
+    if (fstat(fd, &facts) < 0 || !S_ISREG(facts.st_mode)) return false;
+    if (FileId{facts.st_dev, facts.st_ino} == mapping.id()) return true;
+    auto own = own_mapping_of(fd);
+    return own && own->id() == mapping.id();
+}
+
+bool is_mapped_there(int fd, const MapsEntry& mapping) {
+    return may_be_mapped_there(fd, mapping) &&
+           (link_of_descriptor(fd) == mapping.path || file_system_of(fd).has_unique_inodes);
+}
+
+}  // namespace omx

@@ -1,0 +1,73 @@
+// The files that a guest has read since its checkpoint, and the state in which it found each. After a rollback it reads
+// them again, and must find the same (docs/internals/checkpoints.md#inputs). It keeps no file open.
+#pragma once
+#include <map>
+#include <memory>
+#include <set>
+#include <string>
+
+#include "loader/os/mount_kinds.h"
+#include "loader/procfs/maps.h"
+#include "protocol/base/result.h"
+#include "protocol/cluster/codec.h"
+
+namespace omx {
+
+class InputFiles {
+public:
+    static constexpr size_t kMostFiles = 1 << 16;
+
+    // `link` is a descriptor's entry in /proc. False if there are too many files.
+    bool add(HomePid reader, const std::string& link);
+    // The guest changes this file itself, and the undo log answers for that.
+    void ignore(FileId);
+
+    // As in UndoLog.
+    void cut();
+    void forget_before_cut();
+    void remove_cut();
+
+    // Looks at up to `most` files, and goes on from there at the next call. It asks no file server.
+    Status check_some(HomePid reader, size_t most);
+    // Looks at all files, and so at served ones on a file thread. Nothing while that is under way. The loop wakes
+    // afterwards.
+    std::optional<Status> check_for_rollback(HomePid reader);
+
+    OMX_FIELDS(inputs_, ignored_)
+
+private:
+    struct State {
+        FileId id{};
+        int64_t bytes = 0, mtime_ns = 0, ctime_ns = 0;
+
+        static State of(const struct stat&);
+        bool operator==(const State&) const = default;
+        OMX_FIELDS(id, bytes, mtime_ns, ctime_ns)
+    };
+    struct Input {
+        std::string path;
+        State state;
+        bool is_served = false;
+        bool is_below_own_root = false;  // The path is one of the reader's mount namespace.
+        bool is_read_since_cut = true;
+
+        [[nodiscard]] std::string path_from_here(HomePid reader) const;
+        // For the outcome of a stat, with its errno. After an error other than a missing file, nothing is known.
+        [[nodiscard]] bool differs_from(bool is_found, const struct stat&) const;
+        [[nodiscard]] bool has_changed(HomePid reader, MountView&) const;
+        [[nodiscard]] std::unexpected<Error> complaint() const;
+        OMX_FIELDS(path, state, is_served, is_below_own_root)
+    };
+    struct ServedCheck {
+        size_t awaited = 0;
+        Status outcome;
+    };
+    void ask_servers(HomePid reader);
+
+    std::map<FileId, Input> inputs_;
+    std::set<FileId> ignored_;
+    FileId checked_to_{};
+    std::shared_ptr<ServedCheck> served_check_;
+};
+
+}  // namespace omx
