@@ -26,9 +26,13 @@ __asm__(".text; .globl _start; _start: push $0; xor %edi, %edi; mov $8, %esi; mo
 
 
 def build_tools(directory):
-    """Builds the actor, and programs of equal size that differ in their exit status."""
+    """Builds the actor, what is in programs/, and programs of equal size that differ in their exit status."""
     sources = sorted(pathlib.Path(__file__).with_name("actor").glob("*.c"))
     subprocess.run(["cc", "-O1", "-no-pie", "-pthread", *sources, "-o", directory / "actor"], check=True)
+    programs = pathlib.Path(__file__).with_name("programs")
+    subprocess.run(["cc", "-O1", "-shared", "-fPIC", programs / "library.c", "-o", directory / "library.so"],
+                   check=True)
+    subprocess.run(["cc", "-O1", programs / "stopwatch.c", "-o", directory / "stopwatch"], check=True)
     subprocess.run(["cc", "-xc", "-static", "-nostdlib", "-", "-o", directory / "program"], input=PROGRAM, text=True,
                    check=True)
     for version in range(PROGRAMS):

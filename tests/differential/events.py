@@ -13,6 +13,7 @@ from harness import processes
 
 from .frozen_mount import FrozenMount
 from .jobs import FIRST, NODES, OUTSIDER
+from .obstacles import names_an_obstacle, true_obstacle
 from .waiting import AllowedLoss, Fault, await_true
 
 EVENTS = {}
@@ -47,9 +48,20 @@ def move(play, place, *names):
     """Without names, all processes move."""
     for actor in chosen(play, names):
         status, said = play.testbed.omxsup("migrate", actor.pid, place)
-        if status != 0:
-            raise Fault("move", f"{actor.name} does not move to {place}: {said}")
-        play.reached["event: move home" if place == "home" else "event: move to a node"] += 1
+        if status == 0:
+            play.reached["event: move home" if place == "home" else "event: move to a node"] += 1
+        else:
+            play.reached[f"event: move refused ({obstacle_to_move(play, actor, place, said)})"] += 1
+
+
+def obstacle_to_move(play, actor, place, said):
+    """A move to a node may be refused for a true obstacle. A guest comes home, because only there can that be seen."""
+    if place != "home" and names_an_obstacle(said):
+        if any(each is actor and row["place"] != "home" for each, row in rows_of(play).items()):
+            move(play, "home", actor.name)
+        if words := true_obstacle(actor.pid, said):
+            return words
+    raise Fault("move", f"{actor.name} does not move to {place}: {said}")
 
 
 @event
@@ -71,6 +83,12 @@ def returned(play):
         return not at_home
     await_true(are_away, "the users of a semaphore to return to their nodes", 0.05)
     play.reached["event: return with a semaphore"] += 1
+
+
+@event
+def compared(play, *title):
+    """It marks how far the comparison has come."""
+    play.reached[f"compared: {' '.join(title)}"] += 1
 
 
 @event
@@ -183,6 +201,14 @@ def kill_guests(play, node):
 
 
 @event
+def kill_protected(play, node):
+    """The node's guests are killed only if a checkpoint can protect them all, so that the job goes on."""
+    protect(play)
+    if all(row["protection"] == "protected" for row in rows_of(play).values() if row["place"] == node):
+        kill_guests(play, node)
+
+
+@event
 def freeze(play, place, whose, passing):
     """The job starts a FUSE server, and a process in that place which waits for it until `thaw`."""
     thaw(play)
@@ -209,7 +235,10 @@ def thaw(play):
 
 
 def strike(play, node, blow):
-    """Returns when each guest of that node runs elsewhere. Only one that was not shown as protected may be lost."""
+    """Returns when each guest of that node runs elsewhere.
+
+    Only one that was not shown as protected may be lost, or one whose input has changed after it was read.
+    """
     shown = {actor: row for actor, row in rows_of(play).items() if row["place"] == node}
     play.last_kill = time.monotonic()
     blow()
@@ -228,7 +257,7 @@ def strike(play, node, blow):
         line = re.search(rf".*process {actor.pid} \(.*\) is lost.*", play.errors.read_text())
         if not line:
             raise Fault("silent loss", f"{actor.name} has ended without a line: {play.errors.read_text()}")
-        if shown[actor]["protection"] not in ("exposed", "off"):
+        if shown[actor]["protection"] not in ("exposed", "off") and actor not in play.readers_of_changed_input:
             raise Fault("loss", f"{actor.name} was shown as {shown[actor]['protection']}, but: {line[0]}")
     if lost:
         raise AllowedLoss()

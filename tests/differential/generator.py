@@ -5,16 +5,21 @@ import signal
 from .ancestors import changing_ancestors
 from .big_inputs import big_input
 from .busy_polls import busy_polls
+from .changed_inputs import changed_input
 from .families import family_steps
 from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
 from .operations import Operations
 from .phases import Phase
-from .places import DIRECTORIES, PLACES, PROGRAMS, SIZES
+from .places import DIRECTORIES, PROGRAMS, SIZES
 from .rollbacks import rollback_steps
 from .saved_jobs import with_saves
 from .snapshots import checkpoint_steps
+from .subjects import subject_steps
 from .transfers import slow_transfers
 
+# Seeds in a row go through one of these rows once for each user, and then through the other.
+PLACE_ROWS = (("ext4", "whole-seconds", "overlayfs", "tmpfs", "images", "fuse"),
+              ("btrfs", "whole-seconds", "layers", "tmpfs", "images", "fuse"))
 USERS = ("nobody", "root")
 MODES = ("auto", "off", "auto", "always", "auto")
 ROUNDS = 2
@@ -27,8 +32,9 @@ class Generator:
     def __init__(self, seed):
         self.chance = random.Random(seed)
         self.pick = self.chance.choice
-        self.file_system = list(PLACES)[seed % len(PLACES)]
-        self.user = USERS[seed // len(PLACES) % len(USERS)]
+        lap, column = divmod(seed, len(PLACE_ROWS[0]))
+        self.file_system = PLACE_ROWS[lap // len(USERS) % len(PLACE_ROWS)][column]
+        self.user = USERS[lap % len(USERS)]
         self.recover = MODES[seed % len(MODES)]
         # Home waits for twelve seconds before it gives up a silent node, so few jobs have that event.
         self.has_outages = seed % 71 == 70
@@ -50,6 +56,9 @@ class Generator:
         # The guest signals the outsider, which has no pid in a container with its own pids.
         if seed % 6 == 1 and self.container in (None, "mounts"):
             self.prelude += busy_polls(random.Random(f"polls {seed}"))
+        self.prelude[:0] = subject_steps(seed, self.file_system, self.recover)
+        has_changed_input = seed % 7 in (2, 3) and self.recover != "off"
+        self.ending = changed_input(random.Random(f"changed input {seed}")) if has_changed_input else []
         self.saving = random.Random(f"saves {seed}")
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
@@ -90,7 +99,8 @@ class Generator:
         # These come last, because an exposed process that is lost ends the comparison.
         for _ in range(self.chance.randint(4, 8) if self.recover == "auto" else 3):
             self.add_scene(Phase(self).steps() + self.scene_lines())
-        return Job(settings, with_saves(self.saving, self.prelude + self.steps, self.first_steps_of_scenes))
+        steps = with_saves(self.saving, self.prelude + self.steps, self.first_steps_of_scenes)
+        return Job(settings, (*steps, *self.ending))
 
     def add_scene(self, steps):
         self.first_steps_of_scenes.append(steps[0])

@@ -37,8 +37,13 @@ IN_CONTAINERS = ("container: pids", "container: image", "container: opens of pin
 SAVE, RESTORE, REBOOT = "save: the job runs on", "save: restored", "save: restored with new daemons"
 SAVE_OF_RESTORED, REFUSAL = "save: of a restored job", "save: refused for"
 SAVES = (SAVE, RESTORE, REBOOT, SAVE_OF_RESTORED, f"{REFUSAL} a container", f"{REFUSAL} a pipe to the outside")
+MAPPED_FLOCK = "a flock that a mapping holds"
+SUBJECTS = tuple(f"compared: {title}" for title in (
+    "twin mappings", "large mappings", "many mappings", "locked mappings", "grown mappings", "corrected files",
+    MAPPED_FLOCK, "unloaded libraries", "long transfers", "restarting readers", "own tables", "rewound listings",
+    "cpu clocks", "changed inputs"))
 REQUIRED = (*SERVED, *UNDONE.values(), "undo: truncation", *EVENTS, *TRANSFERS, *CHECKPOINTS, REPEATED_PROGRESS,
-            *IN_CONTAINERS, *SAVES)
+            *IN_CONTAINERS, *SAVES, *SUBJECTS)
 # Fewer jobs than these may all be in containers, or end early by a loss.
 FEW_JOBS = 12
 

@@ -17,6 +17,8 @@ PROGRAMS = 3
 # A node caches whole files of up to 1 MiB, and reads ahead in larger ones.
 BIG_BYTES = 2500000
 OLD_MTIME = 1000000000
+# These directories have files of equal names and sizes. Where a place can, it gives them equal inode numbers too.
+TWINS, TWIN_SIZES = ("p", "q"), (8192, 65536, 307200)
 
 
 @functools.cache
@@ -25,11 +27,20 @@ def content(name, size=None):
     return chance.randbytes(size or chance.choice(SIZES))
 
 
+def fill_twin(directory):
+    """Files that exist already keep their inodes."""
+    directory.mkdir(exist_ok=True)
+    for number, size in enumerate(TWIN_SIZES):
+        (directory / str(number)).write_bytes(content(f"{directory.name}/{number}", size))
+
+
 def make_tree(top, user, age, has_links):
     """`age` is old, new or mixed. Jobs store through mappings only in m/, where files are never old or shortened."""
     for name in *DIRECTORIES, "bin", "m", "u", "image":
         (top / name).mkdir()
     (top / "shut").mkdir(0o600)
+    for name in TWINS:
+        fill_twin(top / name)
     files = {f"{directory}/{number}": None for directory in DIRECTORIES for number in range(6)}
     files |= {"big": BIG_BYTES, "u/input": 2000, "u/locked": 100, "m/0": 4096, "m/1": 5000}
     for index, (name, size) in enumerate(files.items()):
@@ -50,7 +61,7 @@ def call(*words, **how):
 
 class Place:
     """A plain directory, which stands in for a file system that this machine cannot provide."""
-    has_links = True
+    has_links, has_twins = True, False
 
     def __init__(self, directory, tools):
         self.directory, self.tools, self.work = directory, tools, directory / "work"
@@ -61,6 +72,8 @@ class Place:
         self.work.mkdir(parents=True)
         self.undo.callback(shutil.rmtree, self.directory)
         self.make(lambda top: make_tree(top, user, age, self.has_links))
+        if self.has_twins and len({(self.work / name / "0").stat().st_ino for name in TWINS}) > 1:
+            raise OSError("its twin files have different inode numbers")
 
     def make(self, fill):
         fill(self.work)
@@ -72,6 +85,12 @@ class Place:
         call("mount", *words)
         self.undo.callback(call, "umount", "--lazy", words[-1])
 
+    def make_disk(self, mebibytes):
+        image = self.directory / "disk"
+        with open(image, "wb") as file:
+            file.truncate(mebibytes << 20)
+        return image
+
     def close(self):
         self.undo.close()
 
@@ -82,9 +101,7 @@ class Ext4(Place):
 
     def make(self, fill):
         self.directory.chmod(0o711)
-        image = self.directory / "disk"
-        with open(image, "wb") as file:
-            file.truncate(128 << 20)
+        image = self.make_disk(128)
         call("mkfs.ext4", "-q", "-b4096", f"-I{self.inode_bytes}", "-O^has_journal", "-N8000", image)
         self.mount("-o", "loop,nobarrier,noinit_itable", image, self.work)
         fill(self.work)
@@ -93,6 +110,21 @@ class Ext4(Place):
 class WholeSeconds(Ext4):
     """Small inodes have no room for fractions of a second."""
     inode_bytes = 128
+
+
+class Btrfs(Place):
+    """One twin directory is a subvolume, and the other is its snapshot."""
+    has_twins = True
+
+    def make(self, fill):
+        image = self.make_disk(512)
+        call("mkfs.btrfs", "--quiet", "--nodiscard", "--metadata=single", image)
+        self.mount("-o", "loop,nobarrier", image, self.work)
+        original, snapshot = (self.work / name for name in TWINS)
+        call("btrfs", "subvolume", "create", original)
+        fill_twin(original)
+        call("btrfs", "subvolume", "snapshot", original, snapshot)
+        fill(self.work)
 
 
 class Tmpfs(Place):
@@ -109,12 +141,35 @@ class Tmpfs(Place):
 
 class Overlay(Place):
     def make(self, fill):
-        lower, upper, scratch = (self.directory / name for name in ("lower", "upper", "scratch"))
-        for path in lower, upper, scratch:
-            path.mkdir()
+        lower = self.directory / "lower"
+        lower.mkdir()
         fill(lower)
-        os.chown(upper, lower.stat().st_uid, lower.stat().st_gid)
-        self.mount("-t", "overlay", "-o", f"lowerdir={lower},upperdir={upper},workdir={scratch}", "files", self.work)
+        self.mount_overlay([lower])
+
+    def mount_overlay(self, layers, *options):
+        upper, scratch = self.directory / "upper", self.directory / "scratch"
+        for path in upper, scratch:
+            path.mkdir()
+        os.chown(upper, layers[0].stat().st_uid, layers[0].stat().st_gid)
+        directories = f"lowerdir={':'.join(map(str, layers))},upperdir={upper},workdir={scratch}"
+        self.mount("-t", "overlay", "-o", ",".join([directories, *options]), "files", self.work)
+
+
+class Layers(Overlay):
+    """Each twin directory is in a lower layer with a file system of its own."""
+    has_twins = True
+
+    def make(self, fill):
+        layers = [self.directory / f"layer-{name}" for name in TWINS]
+        for layer, name in zip(layers, TWINS):
+            layer.mkdir()
+            self.mount("-t", "tmpfs", "-o", "mode=755", "layer", layer)
+            fill_twin(layer / name)
+        fill(layers[0])
+        for path in layers[1].rglob("*"):
+            os.chown(path, layers[0].stat().st_uid, layers[0].stat().st_gid)
+        shutil.rmtree(layers[0] / TWINS[1])
+        self.mount_overlay(layers, "xino=off")
 
 
 class Images(Place):
@@ -168,7 +223,7 @@ class Fuse(Place):
 
 
 PLACES = {"ext4": Ext4, "whole-seconds": WholeSeconds, "overlayfs": Overlay, "tmpfs": Tmpfs, "images": Images,
-          "fuse": Fuse}
+          "fuse": Fuse, "btrfs": Btrfs, "layers": Layers}
 
 
 def obstacle_to(name, directory, tools, user):

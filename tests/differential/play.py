@@ -41,7 +41,7 @@ class Play:
         self.actors, self.processes = {}, {}
         self.reached = collections.Counter()
         self.last_kill, self.frozen_mount = None, None
-        self.stalled = []
+        self.stalled, self.readers_of_changed_input = [], []
         self.gated_outsider = self.relays_by_futex = False
         # Each restore of the present job adds the job's id, and the pid of the command that the save has ended.
         self.save_file, self.restores = self.control / "save", []
@@ -224,6 +224,17 @@ class Play:
         self.relays_by_futex = False
         return flatten(self._receive(lines)[1])
 
+    def step_together(self, *event_and_turns):
+        """The turns run at the same time, because each waits for the others. An event may happen meanwhile."""
+        *event, turns = event_and_turns
+        if len(turns) < 2:
+            return []
+        lines = {line_of(turn): turn.operations for turn in turns}
+        self._send(lines)
+        if event:
+            events.happen(self, " ".join(event))
+        return flatten(self._receive(lines)[1])
+
     def step_race(self, rounds, turns):
         """In each round two threads make the first two turns at once. The second thread then makes the third turn.
 
@@ -243,7 +254,8 @@ class Play:
         The processes wait at a gate before and after their turns. That is no effect, so a rollback repeats the turn.
         `start` is checkpoint (of all guests at the first gate), exec (before that gate) or plain. With the `pace`
         staggered, a turn begins when the previous one has ended. With at-once all begin together, and with hurried the
-        events do not wait for their end.
+        events do not wait for their end. The pace in-order is staggered, but there the order matters: the last turn
+        changes what the others have read.
         """
         *words, turns = words_and_turns
         lines = {line_of(turn): turn.operations for turn in turns}
@@ -253,16 +265,17 @@ class Play:
             actor.await_gate("first")
         if start == "checkpoint":
             events.happen(self, "checkpoint")
-        for actor in reversed(actors) if self.reverses else actors:
+        for actor in reversed(actors) if self.reverses and pace != "in-order" else actors:
             actor.open_gate("first")
-            if pace == "staggered" or self.is_native:
+            if pace in ("staggered", "in-order") or self.is_native:
                 actor.await_gate("second")
         for actor in actors if pace != "hurried" else []:
             actor.await_gate("second")
         self.last_kill, self.gated_outsider = None, self.actors[OUTSIDER] in actors
+        self.readers_of_changed_input = actors[:-1] if pace == "in-order" else []
         for event in filter(None, " ".join(words).split(",")):
             events.happen(self, event)
-        self.gated_outsider = False
+        self.gated_outsider, self.readers_of_changed_input = False, []
         for actor in actors:
             actor.open_gate("second")
         begun, results = self._receive(lines)

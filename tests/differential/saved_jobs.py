@@ -1,6 +1,7 @@
 """Puts saves and restores into a finished job, with random numbers of their own."""
 from . import saves  # noqa: F401 (its events)
 from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, Step, do, step
+from .paths import MAPPED_FLOCK
 
 MEMBERS = FIRST + CHILDREN
 
@@ -20,10 +21,13 @@ def gaps_for_a_save(steps):
 
 
 def needs_original(each: Step):
-    """A restored job has its own pids and mounts, so it cannot signal the outsider or mount anything for it."""
+    """A restored job has its own pids and mounts, so it cannot signal the outsider or mount anything for it.
+
+    It has also lost each flock that only a mapping held.
+    """
     if each.head.startswith("relay"):
         return any(turn.process == OUTSIDER for turn in each.turns)
-    return each.head.startswith("freeze")
+    return each.head.startswith(("freeze", f"compared {MAPPED_FLOCK}"))
 
 
 def gaps_for_a_restore(steps):

@@ -10,7 +10,9 @@ from harness import processes
 
 from .events import event, move, rows_of
 from .jobs import FIRST, OUTSIDER
+from .obstacles import has_an_obstacle, has_thread_with_own_table
 from .paths import REBOOT, REFUSAL, RESTORE, SAVE, SAVE_OF_RESTORED
+from .places import Overlay
 from .play import GRACE
 from .waiting import PATIENCE_S, Fault, await_true
 
@@ -38,13 +40,16 @@ def documented_reason(play, said):
         return "a container"
     if re.search(rf"/dev/shm/sem\..* is shared with process {play.actors[OUTSIDER].pid},", said):
         return "a semaphore that the outsider has"
+    if re.search("thread has its own|in an unusual way", said) \
+            and any(has_thread_with_own_table(actor.pid) for actor in play.members()):
+        return "a thread with its own table"
     if about := ABOUT_A_DESCRIPTOR.search(said):
         link, what = pathlib.Path(f"/proc/{about[1]}/fd/{about[2]}"), about[3]
         if "outside the job" in what and is_open_in(play.actors[OUTSIDER].pid, link):
             return "a pipe to the outside" if link.is_fifo() else "a deleted file that the outsider has"
         if re.search("cannot be|could not be", what) and not may_open_again(play, link):
             return "a file that cannot be opened again"
-        if "an overlay that is being listed" in what and play.settings["place"] == "overlayfs":
+        if "an overlay that is being listed" in what and isinstance(play.place, Overlay):
             return "a listing on overlayfs"
         if "out of reach" in what and play.settings["place"] == "fuse" and not link.exists():
             return "a deleted file that its server has forgotten"
@@ -87,7 +92,8 @@ def places_of(play):
 def await_return(play, places):
     def are_back():
         now = places_of(play)
-        return all(now[actor] == place for actor, place in places.items() if place != "home")
+        return all(now[actor] == place or (now[actor] == "home" and has_an_obstacle(actor.pid))
+                   for actor, place in places.items() if place != "home")
     await_true(are_back, "the guests to return to their nodes after a save", 0.05)
 
 

@@ -64,6 +64,8 @@ class Shrinker:
             former = self.job
             without_runs(self.job.steps, self.has_time, self.keeps_steps)
             for index, step in enumerate(self.job.steps):
+                if step.head.startswith("together"):
+                    continue  # Without its partner, an operation would wait for ever.
                 if not step.head.startswith("race"):
                     self.remove_turns(index)
                 for position in range(len(self.job.steps[index].turns)):

@@ -31,7 +31,7 @@ test_requirements=(
     bindfs:program:bindfs e2fsprogs:program:mkfs.ext4 mount:program:mount squashfs-tools:program:mksquashfs
     musl-tools:program:musl-gcc python3-distributed:module:distributed
     openmpi-bin:program:mpirun libopenmpi-dev:program:mpicc mpich:program:mpirun libmpich-dev:program:mpicc
-    uidmap:program:newuidmap
+    uidmap:program:newuidmap btrfs-progs:program:mkfs.btrfs
 )
 soak_requirements=(ffmpeg:program:ffmpeg python3-numpy:module:numpy python3-tqdm:module:tqdm)
 vm_requirements=(

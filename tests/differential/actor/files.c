@@ -153,6 +153,15 @@ static long do_write(char** w) {
     return fd < 0 ? -1 : close_after(fd, write_letters(fd, w[1], number(w[2]), -1));
 }
 
+// PATH LETTER BYTES OFFSET. It changes the file in place, and keeps its modification time as `cp -p` can.
+static long do_correct(char** w) {
+    struct stat facts;
+    int fd = open(w[0], O_WRONLY);
+    if (fd < 0 || fstat(fd, &facts) < 0) return close_after(fd, -1);
+    if (write_letters(fd, w[1], number(w[2]), number(w[3])) < 0) return close_after(fd, -1);
+    return close_after(fd, futimens(fd, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, facts.st_mtim}));
+}
+
 // PATH
 static long do_stat(char** w) {
     struct stat facts;
@@ -298,6 +307,7 @@ const Operation file_operations[] = {{"cat", do_cat},
                                      {"put", do_put},
                                      {"pwrite", do_pwrite},
                                      {"write", do_write},
+                                     {"correct", do_correct},
                                      {"fsync", do_fsync},
                                      {"truncate", do_truncate},
                                      {"ftruncate", do_ftruncate},

@@ -1,0 +1,52 @@
+"""Subjects that need a state which would disturb the other scenes. Each is a job of its own, with its own numbers."""
+import random
+
+from .disturbances import Disturbances
+from .jobs import FIRST, OUTSIDER, do, step
+from .libraries import unloaded_libraries
+from .mappings import large_mappings, many_mappings, twin_mappings
+from .own_tables import own_tables
+from .places import PLACES, TWINS
+from .streams import long_transfers, restarting_readers
+
+
+def rewound_listings(disturbances):
+    """A listing must show a new file after a rewind, whether or not it had begun before."""
+    chance, steps = disturbances.chance, []
+    for number in range(4):
+        directory = chance.choice([*TWINS, "u"])
+        opening = [f"open 3 {directory} rd", *["scan 3 32768"] * (chance.random() < 0.3)]
+        creator = chance.choice([FIRST, FIRST, OUTSIDER])
+        steps += [disturbances.departure(),
+                  step("do", (FIRST, opening), (creator, [f"toggle {directory}/new{number}"]),
+                       (FIRST, [f"scan 3 {chance.choice([100, 32768])}", "close 3"]))]
+    return steps
+
+
+def cpu_clocks(disturbances):
+    return [disturbances.departure(), *disturbances.maybe(), do(FIRST, "run $tools/stopwatch")]
+
+
+def subjects_of(seed, place, recover):
+    """The periods have no factor in common with those of the places and modes. Costly subjects are rare."""
+    has_twins = PLACES[place].has_twins
+    wanted = {twin_mappings: has_twins or seed % 7 == 3,
+              rewound_listings: place == "btrfs" or seed % 17 == 2,
+              large_mappings: seed % 11 == 4,
+              many_mappings: seed % 23 == 6,
+              unloaded_libraries: seed % 13 == 9,
+              long_transfers: seed % 11 == 5,
+              # Under "always", each record would wait for a checkpoint.
+              restarting_readers: seed % 7 in (0, 4) and recover != "always",
+              own_tables: seed % 11 == 8,
+              cpu_clocks: seed % 13 == 2}
+    return [subject for subject, is_wanted in wanted.items() if is_wanted]
+
+
+def subject_steps(seed, place, recover):
+    steps = []
+    for subject in subjects_of(seed, place, recover):
+        title = subject.__name__.replace("_", " ")
+        steps += subject(Disturbances(random.Random(f"{title} {seed}"), place, recover))
+        steps += [step(f"compared {title}"), step("restart")]
+    return steps
