@@ -102,7 +102,7 @@ bool is_open_for_writing(HomeTid thread, int number) {
 
 std::string link_of_descriptor(int fd) {
     std::string path(PATH_MAX, '\0');
-    auto n = readlink(fmt::format("/proc/self/fd/{}", fd).c_str(), path.data(), path.size());
+    auto n = readlink(fmt::format("/proc/thread-self/fd/{}", fd).c_str(), path.data(), path.size());
     path.resize(n > 0 ? static_cast<size_t>(n) : 0);
     return path;
 }

@@ -22,7 +22,7 @@ inline UniqueFd get_descriptor(int pidfd, HomePid pid, int number) {
 UniqueFd get_descriptor(HomeTid thread, int number);
 
 bool is_open_for_writing(HomeTid thread, int number);
-// What a descriptor of ours is open on, as the kernel calls it.
+// What a descriptor of this thread is open on, as the kernel calls it.
 std::string link_of_descriptor(int fd);
 // An O_PATH descriptor for the file behind a descriptor, which may be served.
 UniqueFd path_of_descriptor(HomeTid thread, int number);

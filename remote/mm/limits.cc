@@ -5,6 +5,7 @@
 #include <sys/resource.h>
 #include <sys/syscall.h>
 
+#include "loader/dump/guest_capture.h"
 #include "loader/image/hard_limits.h"
 #include "loader/os/text_scan.h"
 #include "loader/procfs/proc_files.h"
@@ -48,12 +49,12 @@ uint64_t locked_after(HomePid pid, uint32_t nr, const CallArgs& args) {
     return locked + std::min<uint64_t>(args[1], RLIM_INFINITY - locked);
 }
 
-// The kernel cannot lock a page that has not been fetched.
-bool locks_lazy_file(const GuestProcess& p, uint32_t nr, const CallArgs& args) {
-    if (p.space->empty() || nr == SYS_mmap || (nr == SYS_mlockall && !(args[0] & MCL_CURRENT))) return false;
+// The kernel cannot lock a page that has not been fetched, or that stays at home.
+bool locks_absent_pages(const GuestProcess& p, uint32_t nr, const CallArgs& args) {
+    if ((p.space->empty() && !p.memory.remote_file) || nr == SYS_mmap || (nr == SYS_mlockall && !(args[0] & MCL_CURRENT))) return false;
     return std::ranges::any_of(maps_of(p.pid), [&](const MapsEntry& e) {
         bool is_meant = nr == SYS_mlockall || (e.end > args[0] && (e.start <= args[0] || e.start - args[0] < args[1]));
-        return is_meant && p.space->file(e.id().device, e.inode);
+        return is_meant && (is_remote_memory(e) || p.space->file(e.id().device, e.inode));
     });
 }
 
@@ -105,8 +106,8 @@ void GuestMappings::finish_lock(Thread& t, const GuestCall& call, const Reply& r
     auto most = r.get<uint64_t>();
     if (!r.finished()) return session_.link_ended({"home's answer to mlock makes no sense", EPROTO});
     forwarder_.call_over(t);
-    if (locks_lazy_file(*t.process, call.nr, call.args))
-        return forwarder_.go_home_for(t, call.notification, call.nr, call.args, "it locks a big file that is only partly on the node");
+    if (locks_absent_pages(*t.process, call.nr, call.args))
+        return forwarder_.go_home_for(t, call.notification, call.nr, call.args, "it locks memory that is not all on the node");
     auto pid = t.process->pid;
     rlimit here{};
     if (prlimit(pid.value, RLIMIT_MEMLOCK, nullptr, &here) < 0) here.rlim_max = 0;

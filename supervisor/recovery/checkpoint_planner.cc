@@ -29,6 +29,15 @@ bool would_be_wasted(const Protection& guest, uint32_t nr) {
     return (guest.epoch && !guest.epoch->checkpoint.has_pages) || nr == SYS_pipe || nr == SYS_pipe2 || nr == SYS_unlink;
 }
 
+// After each checkpoint a thread sends its call again, with all its data.
+bool has_long_call_under_way(const DeputyProcess& p) {
+    constexpr uint64_t kLongBytes = 1 << 20;
+    return std::ranges::any_of(p.threads, [](const auto& each) {
+        const auto& call = each.second->call;
+        return call.has_guest_call() && call.active()->call.in_bytes > kLongBytes;
+    });
+}
+
 }  // namespace
 
 void CheckpointPlanner::on_schedule_change() {
@@ -148,10 +157,12 @@ bool CheckpointPlanner::send_home(Process& p, const std::string& why) {
 bool CheckpointPlanner::checkpoint_first(Process& p, uint32_t nr, bool is_carriable) {
     auto& guest = *protections_.find(p.pid);
     if (guest.mode == RecoverMode::always) {
+        if (can_be_asked(p) && has_long_call_under_way(p))
+            return send_home(p, "each checkpoint would send another thread's long write again");
         if (!can_be_asked(p) || (is_carriable && guest.misses < kMostMisses)) return keep_protected(p, guest);
         return send_home(p, fmt::format("no checkpoint can cover its call of {}()", call_name(nr)));
     }
-    if (!is_carriable || guest.misses >= 2) return false;
+    if (!is_carriable || guest.misses >= 2 || has_long_call_under_way(p)) return false;
     if (checkpointer_.is_busy_with(p.pid)) return checkpointer_.stops(p.pid);
     if (p.balanced && would_be_wasted(guest, nr)) return false;
     if (!start_within_budget(p, guest, CheckpointPurpose::before_call)) return false;

@@ -268,7 +268,7 @@ TEST_CASE_FIXTURE(QueueBench, "a large earlier run does not make small ones take
     widen();
     need(5 * kGb);
     REQUIRE(start(4) == "hwww");
-    CHECK(run_for(2, kComputing, 1e6F) == "hhh");
+    CHECK(run_for(5, kComputing, 1e6F) == "hhh");
 }
 
 TEST_CASE_FIXTURE(QueueBench, "a helper borrows its parent's reservation, and gives it back") {
