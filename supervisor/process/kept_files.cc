@@ -48,15 +48,27 @@ std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd)
     return file;
 }
 
-// Programs and the system's files are replaced, not rewritten. Without a watch, the file is checked before each frame.
+// Programs, libraries and the system's files are replaced, not rewritten.
+static bool may_be_rewritten(int fd, const struct stat& facts) {
+    if (facts.st_mode & S_IXUSR) return false;
+    auto path = link_of_descriptor(fd);
+    return !is_installed(path, facts) && !path.ends_with(".so") && !path.contains(".so.");
+}
+
+void KeptFiles::watch_served(int path) {
+    struct stat facts{};
+    if (cached_stat(path, facts) && may_be_rewritten(path, facts)) watch_versions_of({facts.st_dev, facts.st_ino});
+}
+
+// Without a watch, the file is checked before each frame.
 void KeptFiles::watch_for_modifications(const FileKey& key, int fd, int kept) {
     const FileId id{key.device, key.inode};
     struct stat facts{};
-    if (fstat(fd, &facts) < 0 || (facts.st_mode & S_IXUSR)) return;
+    if (fstat(fd, &facts) < 0 || !may_be_rewritten(fd, facts)) return;
     bool is_watched = modifications_.has(id);
     if (!is_watched) {
         auto system = file_system_of(fd);
-        if (system.stamps == FileSystem::Stamps::immutable || is_installed(link_of_descriptor(fd), facts)) return;
+        if (system.stamps == FileSystem::Stamps::immutable) return;
         is_watched = system.notifies && modifications_.add(id, kept);
     }
     auto now = key_of(fd).value_or(key);

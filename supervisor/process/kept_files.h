@@ -44,6 +44,8 @@ public:
     // The file has a writer, so its private mappings are checked too. `fd` is open on it. A served file shows no
     // change in time, so with an O_PATH descriptor they are stale at once.
     void watch_private_mappings(int fd);
+    // A served file raises no event that we could watch, so the attributes that the kernel has cached are checked.
+    void watch_served(int path);
     std::vector<WatchedCopy>& copies() { return copies_; }
     bool has_copy(uint64_t device, uint64_t inode) const;
     void outdate_copies_of(int fd);

@@ -14,11 +14,6 @@ def mapped_files(pid):
     return {tuple(words[3:]) for words in lines if words[4] != "0"}
 
 
-def maps_twins(pid):
-    files = mapped_files(pid)
-    return len({(device, inode) for device, inode, _ in files}) < len(files)
-
-
 def maps_too_many_files(pid):
     return len(mapped_files(pid)) > FILE_LIMIT
 
@@ -37,8 +32,8 @@ def has_thread_with_own_table(pid):
 
 
 # The words by which a refusal names each obstacle.
-OBSTACLES = {"thread has its own": has_thread_with_own_table, "same inode number": maps_twins,
-             "has a lock": maps_a_locked_file, "files": maps_too_many_files}
+OBSTACLES = {"thread has its own": has_thread_with_own_table, "has a lock": maps_a_locked_file,
+             "mapped files": maps_too_many_files}
 
 
 def names_an_obstacle(refusal):

@@ -7,7 +7,9 @@ static const unsigned char kCode[] = {0x48, 0x89, 0xf8, 0x48, 0x89, 0xf7, 0x48, 
 enum { kPage = 4096, kOffset = 256 };
 
 int main(void) {
-    unsigned char* page = mmap(NULL, kPage, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    // The worker reads the pages around a site too.
+    unsigned char* pages = mmap(NULL, 3L * kPage, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    unsigned char* page = pages + kPage;
     for (size_t i = 0; i < sizeof kCode; i++) page[kOffset + i] = kCode[i];
     TRY(mprotect(page, kPage, PROT_READ | PROT_EXEC));
     union {
