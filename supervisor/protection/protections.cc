@@ -1,5 +1,6 @@
 #include "supervisor/protection/protections.h"
 
+#include <fcntl.h>
 #include <sys/syscall.h>
 
 #include "loader/os/local_files.h"
@@ -104,7 +105,8 @@ void Protections::expose_intruded() {
 void Protections::note_input(Process& p, int file) {
     auto* guest = find(p.pid);
     if (!guest || !guest->epoch) return;
-    const bool is_recorded = guest->epoch->undo.inputs().add(p.pid, fmt::format("/proc/self/fd/{}", file));
+    const bool is_recorded = guest->epoch->undo.inputs().add(
+        p.pid, fmt::format("/proc/self/fd/{}", file), [file] { return UniqueFd(fcntl(file, F_DUPFD_CLOEXEC, 0)); });
     if (!is_recorded) expose(p, "it has read too many files since its checkpoint");
 }
 

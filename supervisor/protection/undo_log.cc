@@ -95,7 +95,8 @@ bool UndoLog::note_input(const Context& context, int number, Descriptor& descrip
     const bool can_read = (descriptor.flags & O_ACCMODE) != O_WRONLY && !(descriptor.flags & O_PATH);
     if (descriptor.is_input || descriptor.kind != Descriptor::Kind::file || !can_read) return true;
     descriptor.is_input = true;
-    return inputs_.add(context.pid, fmt::format("/proc/{}/fd/{}", context.pid.value, number));
+    return inputs_.add(context.pid, fmt::format("/proc/{}/fd/{}", context.pid.value, number),
+                       [&] { return get_descriptor(context.pidfd, context.pid, number); });
 }
 
 bool UndoLog::rely_on_sharers(const Context& context, int number, int copy) {

@@ -6,8 +6,10 @@
 #include <filesystem>
 
 #include "loader/os/local_files.h"
+#include "protocol/base/file_systems.h"
 #include "protocol/metadata/messages.h"
 #include "supervisor/host/file_threads.h"
+#include "supervisor/savefile/file_digests.h"
 
 namespace omx {
 namespace {
@@ -15,6 +17,13 @@ namespace {
 // The kernel's files show the present, as a clock does.
 bool is_no_input(std::string_view path) {
     return is_system_path(path) || path.starts_with("/proc/") || path.starts_with("/sys/");
+}
+
+std::optional<PageDigest> content_of(const UniqueFd& file, int64_t bytes) {
+    constexpr int64_t kMostHashedBytes = 16 << 20;
+    if (!file || bytes > kMostHashedBytes) return std::nullopt;
+    Bytes data(static_cast<size_t>(bytes));
+    return read_fully(file.get(), data, 0) ? std::optional(checksum_of(View(data))) : std::nullopt;
 }
 
 }  // namespace
@@ -38,12 +47,17 @@ bool InputFiles::Input::has_changed(HomePid reader, MountView& mounts) const {
     return differs_from(is_found, facts);
 }
 
+bool InputFiles::Input::has_other_content(HomePid reader, MountView& mounts) const {
+    if (!content) return false;
+    return content_of(open_local_file(path_from_here(reader), O_RDONLY, mounts), state.bytes) != content;
+}
+
 std::unexpected<Error> InputFiles::Input::complaint() const {
     return fail(fmt::format("{} has changed since it was read", path));
 }
 
 // A file to which no path leads is not recorded. Nobody can edit or replace it by its name.
-bool InputFiles::add(HomePid reader, const std::string& link) {
+bool InputFiles::add(HomePid reader, const std::string& link, const std::function<UniqueFd()>& copy) {
     struct statx found{};
     struct stat facts{};
     std::error_code error;
@@ -58,7 +72,9 @@ bool InputFiles::add(HomePid reader, const std::string& link) {
     if (!cached_statx(AT_FDCWD, link.c_str(), found)) return true;
     MountView mounts{HomeTid(reader.value)};
     const auto mount = mounts.of_file(found);
-    const Input input{path, state, mount.is_served, !is_on_our_mount(found)};
+    Input input{path, state, mount.is_served, !is_on_our_mount(found)};
+    input.is_fresh = !has_distinct_ctime(facts);
+    if (input.is_fresh) input.content = content_of(copy(), state.bytes);
     if (!input.has_changed(reader, mounts)) inputs_.emplace(state.id, input);
     return inputs_.size() <= kMostFiles;
 }
@@ -88,6 +104,8 @@ Status InputFiles::check_some(HomePid reader, size_t most) {
         const auto& [id, input] = next == inputs_.end() ? *inputs_.begin() : *next;
         checked_to_ = id;
         if (input.has_changed(reader, mounts)) return input.complaint();
+        if (input.is_fresh && !input.content)
+            return fail(fmt::format("{} was read too soon after a change to show the next one", input.path));
     }
     return {};
 }
@@ -118,7 +136,11 @@ void InputFiles::ask_servers(HomePid reader) {
 std::optional<Status> InputFiles::check_for_rollback(HomePid reader) {
     if (!served_check_) ask_servers(reader);
     if (served_check_->awaited > 0) return std::nullopt;
-    return served_check_->outcome ? check_some(reader, inputs_.size()) : served_check_->outcome;
+    if (!served_check_->outcome) return served_check_->outcome;
+    MountView mounts{HomeTid(reader.value)};
+    for (const auto& [id, input] : inputs_)
+        if (input.has_other_content(reader, mounts)) return input.complaint();
+    return check_some(reader, inputs_.size());
 }
 
 }  // namespace omx

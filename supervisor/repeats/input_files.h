@@ -1,12 +1,14 @@
 // The files that a guest has read since its checkpoint, and the state in which it found each. After a rollback it reads
 // them again, and must find the same (docs/internals/checkpoints.md#inputs). It keeps no file open.
 #pragma once
+#include <functional>
 #include <map>
 #include <memory>
 #include <set>
 #include <string>
 
 #include "loader/os/mount_kinds.h"
+#include "loader/pages/page_digests.h"
 #include "loader/procfs/maps.h"
 #include "protocol/base/result.h"
 #include "protocol/cluster/codec.h"
@@ -17,8 +19,8 @@ class InputFiles {
 public:
     static constexpr size_t kMostFiles = 1 << 16;
 
-    // `link` is a descriptor's entry in /proc. False if there are too many files.
-    bool add(HomePid reader, const std::string& link);
+    // `link` is a descriptor's entry in /proc, and `copy` gives that descriptor. False if there are too many files.
+    bool add(HomePid reader, const std::string& link, const std::function<UniqueFd()>& copy);
     // The guest changes this file itself, and the undo log answers for that.
     void ignore(FileId);
 
@@ -50,13 +52,17 @@ private:
         bool is_served = false;
         bool is_below_own_root = false;  // The path is one of the reader's mount namespace.
         bool is_read_since_cut = true;
+        // A further change could have got the same ctime, so only the content shows it.
+        bool is_fresh = false;
+        std::optional<PageDigest> content = std::nullopt;
 
         [[nodiscard]] std::string path_from_here(HomePid reader) const;
         // For the outcome of a stat, with its errno. After an error other than a missing file, nothing is known.
         [[nodiscard]] bool differs_from(bool is_found, const struct stat&) const;
         [[nodiscard]] bool has_changed(HomePid reader, MountView&) const;
+        [[nodiscard]] bool has_other_content(HomePid reader, MountView&) const;
         [[nodiscard]] std::unexpected<Error> complaint() const;
-        OMX_FIELDS(path, state, is_served, is_below_own_root)
+        OMX_FIELDS(path, state, is_served, is_below_own_root, is_fresh, content)
     };
     struct ServedCheck {
         size_t awaited = 0;

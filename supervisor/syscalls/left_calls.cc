@@ -6,6 +6,7 @@
 #include <algorithm>
 
 #include "loader/image/thread_state.h"
+#include "loader/os/mount_kinds.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
 #include "supervisor/calls/guarded_rest.h"
@@ -116,6 +117,14 @@ std::optional<TimeLeft> time_left_of(const ActiveCall& active, uint16_t restart)
 bool goes_on_alone(const DeputyThread& t) {
     if (!t.call.has_guest_call() || t.call.active()->proc || may_be_left(t)) return false;
     return t.process->slots->slot(t.slot).ops[t.call.active()->guest_op].flags & OMX_OP_GUEST_CALL;
+}
+
+bool probes_stream_in_use(const DeputyThread& t, const CallHead& head) {
+    bool is_probe = head.nr == SYS_lseek && head.args[1] == 0 && head.args[2] == SEEK_CUR;
+    if (!is_probe || head.args[0] != t.call.active()->call.guest[0]) return false;
+    struct stat file{};
+    if (!cached_stat(fmt::format("/proc/{}/fd/{}", t.tid.value, static_cast<int>(head.args[0])), file)) return false;
+    return S_ISFIFO(file.st_mode) || S_ISSOCK(file.st_mode);
 }
 
 // What a call has brought, as the node would have got it: its thread is free for other work, and the memory for it may

@@ -10,6 +10,9 @@ void leave_calls(DeputyProcess&);
 void leave_call(DeputyThread&);
 bool may_be_left(const DeputyThread&);
 bool goes_on_alone(const DeputyThread&);
+// A node asks for the offset before each long transfer, also one that the deputy is still making. Its thread cannot
+// stop until it has the answer, so that must not wait for a pipe or socket whose reader has been stopped.
+bool probes_stream_in_use(const DeputyThread&, const CallHead&);
 std::optional<TimeLeft> time_left_of(const ActiveCall&, uint16_t restart);
 void keep_result(DeputyThread&);
 void keep_result(DeputyThread&, const ActiveCall&, const ReplyHead&);

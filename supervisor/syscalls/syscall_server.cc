@@ -631,6 +631,8 @@ bool SyscallServer::is_made_already(Thread& t, const CallHead& head, const CallO
         auto kept = *t.call.take_kept();
         begin_reply().raw(kept.body.data(), kept.body.size());
         send_reply(from);
+    } else if (repetition == DeputyCall::Repetition::handler && probes_stream_in_use(t, head)) {
+        answer_without_deputy(head, from, {.result = -ESPIPE});
     } else if (repetition == DeputyCall::Repetition::handler && may_keep(body.size())) {
         t.call.queue(from, body);
         t.call.ask_to_leave();

@@ -10,7 +10,7 @@ from harness import processes
 
 from .events import event, move, rows_of
 from .jobs import FIRST, OUTSIDER
-from .obstacles import has_an_obstacle, has_thread_with_own_table
+from .obstacles import has_an_obstacle, has_thread_with_own_table, holds_a_posix_lock
 from .paths import REBOOT, REFUSAL, RESTORE, SAVE, SAVE_OF_RESTORED
 from .places import Overlay
 from .play import GRACE
@@ -90,9 +90,13 @@ def places_of(play):
 
 
 def await_return(play, places):
+    def may_be_at_home(actor):
+        # Under always, a guest comes home when it opens a file while it holds a POSIX lock.
+        return has_an_obstacle(actor.pid) or (play.settings["recover"] == "always" and holds_a_posix_lock(actor.pid))
+
     def are_back():
         now = places_of(play)
-        return all(now[actor] == place or (now[actor] == "home" and has_an_obstacle(actor.pid))
+        return all(now[actor] == place or (now[actor] == "home" and may_be_at_home(actor))
                    for actor, place in places.items() if place != "home")
     await_true(are_back, "the guests to return to their nodes after a save", 0.05)
 
