@@ -1,4 +1,5 @@
 #include "loader/dump/mapped_files.h"
+#include "loader/dump/common_files.h"
 #include "loader/image/image_check.h"
 #include "loader/os/access_time.h"
 #include "loader/os/local_files.h"
@@ -32,7 +33,8 @@ UniqueFd MappedFiles::open(const MapsEntry& e) {
         keep_access_time(fd.get());
         if (is_mapped_there(fd.get(), e)) return fd;
     }
-    return {};
+    // A descriptor may still lead to a deleted file, which can then change.
+    return open_common_file(process_, e, O_RDONLY);
 }
 
 // As memory, the mapping would show zeroes after MADV_DONTNEED. The copy ends where the file does.

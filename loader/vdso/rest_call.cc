@@ -3,6 +3,7 @@
 #include <sys/socket.h>
 #include <sys/syscall.h>
 
+#include <algorithm>
 #include <array>
 #include <bit>
 
@@ -105,7 +106,7 @@ std::optional<user_regs_struct> push_rest_frame(const LongWrite& w, uint64_t vds
 
 user_regs_struct pop_rest_frame(user_regs_struct regs, uint64_t vdso, GuestMemory& memory) {
     RestFrame frame;
-    if (regs.rip != vdso + rest_call_offset() + kSyscallBytes || !read_whole(memory, regs.rsp, frame)) return regs;
+    if (!is_behind_rest_call(regs.rip, vdso) || !read_whole(memory, regs.rsp, frame)) return regs;
     regs.rax += frame.done;
     regs.rdi = frame.args[0];
     regs.rsi = frame.args[1];
@@ -116,6 +117,21 @@ user_regs_struct pop_rest_frame(user_regs_struct regs, uint64_t vdso, GuestMemor
     return regs;
 }
 
+user_regs_struct return_from_rest(user_regs_struct regs, uint64_t vdso, GuestMemory& memory) {
+    RestFrame frame;
+    const auto result = static_cast<int64_t>(regs.rax);
+    const bool is_restarted = -result >= abi::kErestartSys && -result <= abi::kErestartBlock;
+    if (!is_behind_rest_call(regs.rip, vdso) || is_restarted || !read_whole(memory, regs.rsp, frame)) return regs;
+    const auto bytes = static_cast<uint64_t>(std::max<int64_t>(result, 0));
+    if (frame.done + bytes + frame.minus_tail_start == 0) return regs;
+    regs.rax = bytes;
+    return pop_rest_frame(regs, vdso, memory);
+}
+
+bool is_behind_rest_call(uint64_t rip, uint64_t vdso) {
+    return vdso && rip == vdso + rest_call_offset() + kSyscallBytes;
+}
+
 uint64_t rest_call_offset() {
     static const uint64_t kOffset = vdso_symbol(our_vdso(), "__omx_rest").value_or(0);
     return kOffset;
@@ -123,7 +139,7 @@ uint64_t rest_call_offset() {
 
 bool end_rest_call(user_regs_struct& regs, uint64_t vdso, GuestMemory& memory) {
     constexpr uint64_t kNoTail = 0;
-    if (!vdso || regs.rip != vdso + rest_call_offset() + kSyscallBytes) return false;
+    if (!is_behind_rest_call(regs.rip, vdso)) return false;
     auto result = static_cast<int64_t>(regs.rax);
     if (result > 0)
         memory.write(GuestAddr(regs.rsp + OMX_REST_MINUS_TAIL_START), std::as_bytes(std::span(&kNoTail, 1)));

@@ -27,6 +27,10 @@ std::optional<user_regs_struct> push_rest_frame(const LongWrite&, uint64_t vdso,
 // The reverse, for a thread behind a call that has moved bytes: its registers as if the program's own call had returned
 // the count so far. They stay as they are for any other call than that for a rest.
 user_regs_struct pop_rest_frame(user_regs_struct, uint64_t vdso, GuestMemory&);
+// For a thread behind the call for a rest: its registers back in the program, if that call is over and was the last.
+// Otherwise they stay as they are.
+user_regs_struct return_from_rest(user_regs_struct, uint64_t vdso, GuestMemory&);
+bool is_behind_rest_call(uint64_t rip, uint64_t vdso);
 
 // Where its system call instruction lies within our vDSO.
 uint64_t rest_call_offset();

@@ -8,6 +8,7 @@
 
 #include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
+#include "loader/vdso/rest_call.h"
 #include "protocol/base/kernel_abi.h"
 #include "remote/base/debug.h"
 #include "remote/fastpath/call_sites.h"
@@ -127,10 +128,16 @@ void rewrite_site(Guests& guests, GuestThread& t, uint64_t call) {
 }
 
 void follow_rewritten_site(GuestThread& t) {
-    auto& island = t.process->island;
+    auto& p = *t.process;
     user_regs_struct regs{};
-    if (island.overtaken.erase(t.tid.value) && tracee::registers(t.tid, regs))
-        move_to(t, regs, place_in_stub(regs, island.sites));
+    if (!p.island.overtaken.erase(t.tid.value) || !tracee::registers(t.tid, regs)) return;
+    p.memory.through(t.tid);
+    regs = return_from_rest(regs, p.vdsos.ours.start, p.memory);
+    move_to(t, regs, place_in_stub(regs, p.island.sites));
+}
+
+void watch_return_from_rest(GuestThread& t) {
+    if (is_behind_rest_call(t.call_site, t.process->vdsos.ours.start)) overtake(t);
 }
 
 void restore_sites(Guests& guests, GuestProcess& p) {
@@ -184,7 +191,7 @@ void watch_return_from_handler(GuestThread& t) {
     uint64_t rip = 0;
     p.memory.through(t.tid);
     if (read_object(p.memory, t.at_stop.rsp + offsetof(ucontext_t, uc_mcontext.gregs[REG_RIP]), rip) &&
-        is_unguarded(rip, p.island.sites))
+        (is_unguarded(rip, p.island.sites) || is_behind_rest_call(rip, p.vdsos.ours.start)))
         overtake(t);
 }
 

@@ -7,7 +7,7 @@ namespace omx {
 
 // The thread is stopped behind its call at that site.
 void rewrite_site(Guests&, GuestThread&, uint64_t site);
-// Must see each stop first.
+// Must see each stop, before anything else looks at the thread's address.
 void follow_rewritten_site(GuestThread&);
 // All threads are at rest.
 void restore_sites(Guests&, GuestProcess&);
@@ -20,5 +20,7 @@ bool island_holds_back(GuestThread&, int signal, const siginfo_t&, user_regs_str
 void hide_stub_from_handler(GuestThread&, user_regs_struct&);
 // The thread is held in rt_sigreturn, and its frame may lead into a rewritten site.
 void watch_return_from_handler(GuestThread&);
+// The thread has begun a call. If that is the rest of a transfer, its frame may lead into such a site too.
+void watch_return_from_rest(GuestThread&);
 
 }  // namespace omx

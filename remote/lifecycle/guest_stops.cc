@@ -53,8 +53,8 @@ void GuestStops::on_stop(Thread& t, int status) {
     if (auto listener = t.process->listener; listener && listener->stops())
         if (auto call = listener->stops()->on_stop(t.tid, status, t.injected || t.lent_moment ? PTRACE_SYSCALL : PTRACE_CONT))
             return forwarder_.on_call(*listener, *call);
-    follow_rewritten_site(t);
     t.rest_of_transfer.on_stop(t);
+    follow_rewritten_site(t);
     if (t.injected) return injector_.on_injected_stop(t, status);
     if (t.mask_behind_handing_back && masks_.hands_back(t, status)) return;
     if (t.process->landing && source_.is_landing(t, status)) return;

@@ -56,6 +56,19 @@ std::vector<iovec> iovecs_of(const user_regs_struct& regs, ProcessMemory& memory
 
 }  // namespace
 
+bool is_long_with_control_data(GuestThread& t, uint32_t nr, const CallArgs& args) {
+    if (nr != SYS_sendmsg && (nr != SYS_recvmsg || !(args[2] & MSG_WAITALL))) return false;
+    auto& memory = t.process->memory;
+    memory.through(t.tid);
+    msghdr message{};
+    if (!read_object(memory, args[1], message) || message.msg_controllen == 0) return false;
+    uint64_t all = 0;
+    for (auto [at, bytes] :
+         LongTransfer::buffers_of({0, std::bit_cast<uint64_t>(message.msg_iov), message.msg_iovlen}, true, memory))
+        all += std::min(bytes, kMaxPayload);
+    return fills_frame(static_cast<int64_t>(std::min(all, kMaxPayload)));
+}
+
 void RestOfTransfer::on_result(GuestThread& t, uint32_t nr, int64_t result) {
     if (!fills_frame(result)) return;
     call_ = nr;
@@ -78,6 +91,8 @@ void enter_rest(GuestThread& t, uint32_t nr, user_regs_struct& regs) {
     p.memory.through(t.tid);
     LongWrite transfer{.regs = pop_rest_frame(regs, p.vdsos.ours.start, p.memory)};
     transfer.regs.orig_rax = nr;
+    // The island stays on this node, so the frame must not lead into it.
+    transfer.regs.rip = place_in_program(transfer.regs.rip, p.island.sites).value_or(transfer.regs.rip);
     if (!wants_all(transfer.regs)) return;
     transfer.done = transfer.regs.rax;
     transfer.pieces = iovecs_of(transfer.regs, p.memory);

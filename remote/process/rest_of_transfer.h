@@ -6,6 +6,8 @@
 #include <cstdint>
 #include <optional>
 
+#include "protocol/syscalls/table.h"
+
 namespace omx {
 
 struct GuestThread;
@@ -19,6 +21,9 @@ public:
 private:
     std::optional<uint32_t> call_;
 };
+
+// The rest is made without ancillary data, so only home can make such a call.
+bool is_long_with_control_data(GuestThread&, uint32_t nr, const CallArgs&);
 
 // `regs` stand behind call `nr`, with its result. If it has a rest, they are put in front of that.
 void enter_rest(GuestThread&, uint32_t nr, user_regs_struct& regs);

@@ -15,6 +15,7 @@
 #include "remote/base/debug.h"
 #include "remote/delegation/delegations.h"
 #include "remote/fastpath/journals.h"
+#include "remote/fastpath/site_rewriting.h"
 #include "remote/fs/descriptor_calls.h"
 #include "remote/fs/file_calls.h"
 #include "remote/fs/program_states.h"
@@ -115,6 +116,7 @@ void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
         return;
     }
     t->call_site = n.data.instruction_pointer;
+    watch_return_from_rest(*t);
     t->maps_shared = 0;
     t->transfer.reset();
     t->restart_is_ours = false;
@@ -179,6 +181,8 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
             [[fallthrough]];
         case Place::forward: case Place::tell:
             if (is_ethtool_call(nr, args)) return begin_ethtool_call(t, call);
+            if (is_long_with_control_data(t, nr, args))
+                return go_home_for(t, notification, nr, args, "so long a message with ancillary data can't be divided");
             if (begins_shorter_write(t, call) || begins_long_transfer(t, call)) return;
             forward(t, notification, nr, args);
             return;

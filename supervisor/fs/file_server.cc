@@ -34,7 +34,7 @@ Result<FileKey> FileServer::register_file(HomePid pid, UniqueFd file) {
         if (!key) return key;
         key->handle = next_file_++;
         kept_.keep(pid, *key, served->path());
-        if (!served->has_no_local_writer()) kept_.watch_served(served->path()->get());
+        if (!served->has_no_local_writer()) kept_.watch_served(pid, served->path()->get());
         files_[key->handle] = {.fd = std::move(file), .served = std::move(served)};
         if (auto p = table_.process(pid); p && kept_.has_many_new(pid)) ask_what_is_mapped(*p);
         return key;

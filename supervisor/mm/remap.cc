@@ -22,6 +22,12 @@ int flock_of_others(int fd) {
     return held;
 }
 
+// Such a lock may belong to the mapping's open file, and would end with that.
+bool has_ofd_lock(int fd) {
+    struct flock found{.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = 0, .l_len = 0, .l_pid = 0};
+    return fcntl(fd, F_OFD_GETLK, &found) < 0 || found.l_type != F_UNLCK;
+}
+
 }  // namespace
 
 std::optional<UniqueFd> remap_through_new_file(DeputyInjector& injector, DeputyThread& lead, size_t index,
@@ -33,6 +39,7 @@ std::optional<UniqueFd> remap_through_new_file(DeputyInjector& injector, DeputyT
     auto offset = tracee::syscall_offset_in_vdso();
     // In a container our pid may name another process.
     if (stack == regions.end() || !offset || lead.process->ids.is_nested()) return UniqueFd();
+    if (has_ofd_lock(current)) return UniqueFd();
     const HomeTid tid = lead.tid;
     const GuestAddr scratch(stack->end - OMX_PAGE);
     auto path = fmt::format("/proc/{}/fd/{}", getpid(), current);

@@ -31,6 +31,15 @@ const KeptFiles::Files& KeptFiles::files_of(HomePid pid) const {
     return its == of_.end() ? none : *its->second.files;
 }
 
+// The kernel refuses writes to a running program. Libraries and the system's files are replaced, not rewritten.
+static bool may_be_rewritten(HomePid pid, int fd) {
+    struct stat facts{}, program{};
+    auto path = link_of_descriptor(fd);
+    if (!cached_stat(fd, facts) || is_installed(path, facts) || path.ends_with(".so") || path.contains(".so.")) return false;
+    if (!(facts.st_mode & S_IXUSR) || !cached_stat(fmt::format("/proc/{}/exe", pid.value), program)) return true;
+    return program.st_dev != facts.st_dev || program.st_ino != facts.st_ino;
+}
+
 std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd) {
     follow_modifications();  // Earlier ones do not concern this version.
     auto file = open_[{key.device, key.inode}].lock();
@@ -44,27 +53,18 @@ std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd)
         file = std::make_shared<UniqueFd>(std::move(own));
     }
     keep(pid, key, file);
-    watch_for_modifications(key, fd, file->get());
+    if (may_be_rewritten(pid, fd)) watch_for_modifications(key, fd, file->get());
     return file;
 }
 
-// Programs, libraries and the system's files are replaced, not rewritten.
-static bool may_be_rewritten(int fd, const struct stat& facts) {
-    if (facts.st_mode & S_IXUSR) return false;
-    auto path = link_of_descriptor(fd);
-    return !is_installed(path, facts) && !path.ends_with(".so") && !path.contains(".so.");
-}
-
-void KeptFiles::watch_served(int path) {
+void KeptFiles::watch_served(HomePid pid, int path) {
     struct stat facts{};
-    if (cached_stat(path, facts) && may_be_rewritten(path, facts)) watch_versions_of({facts.st_dev, facts.st_ino});
+    if (cached_stat(path, facts) && may_be_rewritten(pid, path)) watch_versions_of({facts.st_dev, facts.st_ino});
 }
 
 // Without a watch, the file is checked before each frame.
 void KeptFiles::watch_for_modifications(const FileKey& key, int fd, int kept) {
     const FileId id{key.device, key.inode};
-    struct stat facts{};
-    if (fstat(fd, &facts) < 0 || !may_be_rewritten(fd, facts)) return;
     bool is_watched = modifications_.has(id);
     if (!is_watched) {
         auto system = file_system_of(fd);

@@ -45,7 +45,7 @@ public:
     // change in time, so with an O_PATH descriptor they are stale at once.
     void watch_private_mappings(int fd);
     // A served file raises no event that we could watch, so the attributes that the kernel has cached are checked.
-    void watch_served(int path);
+    void watch_served(HomePid, int path);
     std::vector<WatchedCopy>& copies() { return copies_; }
     bool has_copy(uint64_t device, uint64_t inode) const;
     void outdate_copies_of(int fd);

@@ -79,6 +79,15 @@ public:
     // For each checkpoint: whether it has followed the last one closely, with a signal in between.
     void count_storm(bool is_stormy) { storms_ = is_stormy ? storms_ + 1 : 0; }
 
+    void on_changed_input(double now) {
+        changed_inputs_ = now < last_changed_input_ + kLongestQuiet ? changed_inputs_ + 1 : 1;
+        last_changed_input_ = now;
+    }
+
+    // A reader of a growing log is exposed again right after each checkpoint.
+    [[nodiscard]] bool follows_changing_input(double now) const {
+        return changed_inputs_ >= 3 && now < last_changed_input_ + kLongestQuiet;
+    }
     // A handler's calls may need checkpoints faster than they can be taken, and then nothing else runs any more.
     [[nodiscard]] bool is_in_signal_storm() const { return storms_ >= 100; }
     [[nodiscard]] double due_at() const {
@@ -113,9 +122,9 @@ private:
     CheckpointPurpose purpose_ = CheckpointPurpose::periodic;
     double taken_, due_, latest_ = 0, quiet_ = kQuiet;
     double expected_ = 0.003, retry_ = 0, backoff_ = 0;
-    double last_file_effect_ = -kPeriod;
+    double last_file_effect_ = -kPeriod, last_changed_input_ = -kPeriod;
     std::optional<double> waits_since_;
-    unsigned storms_ = 0;
+    unsigned storms_ = 0, changed_inputs_ = 0;
     bool has_paused_ = false, asks_node_ = false;
 };
 

@@ -115,8 +115,10 @@ void Protections::check_inputs(size_t most) {
     for (const auto& [pid, guest] : guests_)
         if (auto same = guest->epoch ? present(guest->epoch).undo.inputs().check_some(pid, most) : Status(); !same)
             outdated.emplace_back(pid, same.error().what);
-    for (const auto& [pid, what] : outdated)
+    for (const auto& [pid, what] : outdated) {
+        if (auto* guest = find(pid)) guest->schedule.on_changed_input(monotonic_seconds());
         if (auto* p = table_.process(pid)) expose(*p, what);
+    }
 }
 
 void Protections::end_epoch(Process& p) {

@@ -40,6 +40,13 @@ bool is_not_open(const UndoLog::Context& context, int number) {
            !TaskStatus(context.pid).has_ended();
 }
 
+// A delegation is granted after a trial write of nothing. Fortran opens each input for writing too.
+bool changes_file(const CallHead& call) {
+    using enum FileCall;
+    const auto kind = file_call_of(call.nr, call.args);
+    return kind == writes ? call.args[2] != 0 : kind == copies || kind == resizes || kind == changes_attributes;
+}
+
 // Such a file looks regular, but what one reader takes from it no other gets.
 bool is_consumed_by_reads(int file, bool is_in_proc) {
     return lseek(file, 0, SEEK_CUR) < 0 || (is_in_proc && link_of_descriptor(file).ends_with("/kmsg"));
@@ -229,7 +236,7 @@ bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& 
         context.sharers.note_shared(number);
         return false;
     }
-    inputs_.ignore(descriptor.id);
+    if (changes_file(call)) inputs_.ignore(descriptor.id);
     appended->number = number;
     pending.appended = appended;
     appended->repeat = appended->repeat.value_or(repeat) == repeat ? repeat : Repeat::never;
@@ -248,7 +255,7 @@ bool UndoLog::admit_repeated(const Context& context, const CallHead& call, Repea
     auto kind = file_call_of(call.nr, call.args);
     auto number = changed_descriptor(call);
     auto* descriptor = kind >= FileCall::writes ? look_up(context, number) : nullptr;
-    if (descriptor && kind != FileCall::closes) inputs_.ignore(descriptor->id);
+    if (descriptor && changes_file(call)) inputs_.ignore(descriptor->id);
     if (repeat == Repeat::progress && kind == FileCall::writes)
         return descriptor && changes_.keep(descriptor->id, repeat);
     // A lock that is held meanwhile may be what keeps others away from this file.
@@ -312,10 +319,12 @@ bool UndoLog::complete_repeated_open(const Context& context, const Pending& open
     known_.erase(number);
     auto* descriptor = look_up(context, number);
     if (!descriptor || descriptor->kind != Descriptor::Kind::file) return false;
-    inputs_.ignore(descriptor->id);
     descriptor->is_new = true;
     descriptor->is_rewritten = call.nr == SYS_creat || (call.args[call.nr == SYS_openat ? 2 : 1] & O_TRUNC);
-    if (descriptor->is_rewritten) names_.note_rewritten(open.path);
+    if (descriptor->is_rewritten) {
+        names_.note_rewritten(open.path);
+        inputs_.ignore(descriptor->id);
+    }
     explain_own_open(context, number);
     return changes_.keep(descriptor->id, Repeat::file);
 }

@@ -134,6 +134,7 @@ bool CheckpointPlanner::keep_protected(Process& p, Protection& guest) {
     if (p.balanced && may_come_home && guest.schedule.budget().is_mostly_paused(now))
         return send_home(p, "checkpoints take most of its time");
     if (guest.schedule.is_in_signal_storm()) return send_home(p, "it gets signals faster than checkpoints");
+    if (guest.schedule.follows_changing_input(now)) return send_home(p, "it reads files that keep changing");
     first_.finish(p);
     guest.misses++;
     checkpointer_.start(p, CheckpointPurpose::forced, std::nullopt);

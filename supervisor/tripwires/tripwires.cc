@@ -70,6 +70,35 @@ bool would_miss_patch(HomeTid tid, const user_regs_struct& regs, const LibcPatch
     return patch.is_in_the_way(regs.rip) || std::ranges::any_of(interrupted_by_handlers(tid, maps, regs.rsp), counts);
 }
 
+bool lies_in_vdso(const Vdsos& vdsos, uint64_t address) {
+    auto has = [address](const AddressRange& range) { return range.start <= address && address < range.end; };
+    return has(vdsos.machines) || has(vdsos.ours);
+}
+
+// The threads stay stopped until the event loop resumes them. One inside glibc or the vDSO may be behind a check.
+bool hold_outside_libc(const std::vector<DeputyThread*>& threads, const LibcPatch& patch,
+                       const std::vector<MapsEntry>& maps) {
+    constexpr std::chrono::milliseconds kPatience{20};
+    constexpr unsigned kPauseUs = 20;
+    for (auto* t : threads) {
+        if (!t->call.is_at_home() || TaskStatus(t->tid).state() != 'R') return false;
+        interrupt(*t);
+    }
+    const auto until = std::chrono::steady_clock::now() + kPatience;
+    for (const auto* t : threads) {
+        user_regs_struct regs{};
+        while (!tracee::registers(t->tid, regs)) {
+            if (std::chrono::steady_clock::now() > until) return false;
+            usleep(kPauseUs);
+        }
+        const bool is_in_call = static_cast<int64_t>(regs.orig_rax) >= 0;
+        if (is_in_call || patch.covers(regs.rip) || lies_in_vdso(vdsos_of(t->tid), regs.rip) ||
+            would_miss_patch(t->tid, regs, patch, maps))
+            return false;
+    }
+    return true;
+}
+
 // Has a thread that is stopped behind a call map both pages. Gives nothing if it has left its stop. A child of fork
 // finds the switches off, so that they are never on without its supervisor's knowledge.
 std::optional<bool> map_pages(HomeTid tid, const user_regs_struct& regs, uint64_t page, DeputyInjector& injector) {
@@ -113,28 +142,28 @@ void Tripwires::on_call_stop(HomeTid tid, const user_regs_struct& regs) {
     if (regs.orig_rax != SYS_futex) sites_.insert(regs.rip);
 }
 
-// They stop before they run again, so no thread has to be interrupted for the patch.
-bool Tripwires::are_others_in_calls(const DeputyThread& t) const {
-    return std::ranges::all_of(t.process->threads, [&](const auto& each) {
-        auto call = in_call_.find(each.first);
-        return each.first == t.tid || each.second->call.has_ended() ||
-               (call != in_call_.end() && !hinders_patching(call->second));
-    });
+// Those in a call stop before they run again, so only these would have to be interrupted for the patch.
+std::vector<DeputyThread*> Tripwires::computing_beside(const DeputyThread& t) const {
+    std::vector<DeputyThread*> computing;
+    for (const auto& [tid, other] : t.process->threads)
+        if (tid != t.tid && !other->call.has_ended() && !in_call_.contains(tid)) computing.push_back(&*other);
+    return computing;
 }
 
 // A program that makes some calls without glibc may ask for usage in that way too.
 bool Tripwires::has_foreign_sites(HomeTid tid, const LibcPatch& patch) const {
     auto vdsos = vdsos_of(tid);
-    return std::ranges::any_of(sites_, [&](uint64_t site) {
-        auto is_in = [site](const AddressRange& range) { return range.start <= site && site < range.end; };
-        return !patch.covers(site) && !is_in(vdsos.machines) && !is_in(vdsos.ours);
-    });
+    return std::ranges::any_of(sites_,
+                               [&](uint64_t site) { return !patch.covers(site) && !lies_in_vdso(vdsos, site); });
 }
 
 bool Tripwires::arm_if_due(DeputyThread& t, const user_regs_struct& regs, const ProcessTable& table,
                            DeputyInjector& injector) {
     const bool is_behind_own_call = static_cast<int64_t>(regs.orig_rax) >= 0 && !hinders_patching(regs);
-    if (is_armed() || calls_ < next_try_ || !is_behind_own_call || !are_others_in_calls(t)) return true;
+    if (is_armed() || calls_ < next_try_ || !is_behind_own_call) return true;
+    const auto computing = computing_beside(t);
+    if (!computing.empty() && calls_ - next_try_ < kCallsBeforeArming) return true;
+    if (std::ranges::any_of(in_call_, [](const auto& each) { return hinders_patching(each.second); })) return true;
     // The odd step keeps the tries from always meeting the same call of a loop.
     next_try_ = calls_ + (calls_ / 2 | 1);
     TraceeMemory memory(t.tid);
@@ -145,6 +174,7 @@ bool Tripwires::arm_if_due(DeputyThread& t, const user_regs_struct& regs, const 
         return true;
     for (const auto& [tid, call] : in_call_)
         if (would_miss_patch(tid, call, *patch, maps)) return true;
+    if (!hold_outside_libc(computing, *patch, maps)) return true;
 
     next_try_ = UINT64_MAX;
     if (!patch->is_applied()) {

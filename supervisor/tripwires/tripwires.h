@@ -32,7 +32,7 @@ private:
     // Arming costs about as much as the stops at some dozens of calls, which most short programs would not regain.
     static constexpr uint64_t kCallsBeforeArming = 200;
 
-    [[nodiscard]] bool are_others_in_calls(const DeputyThread&) const;
+    [[nodiscard]] std::vector<DeputyThread*> computing_beside(const DeputyThread&) const;
     [[nodiscard]] bool has_foreign_sites(HomeTid, const LibcPatch&) const;
     void switch_on(const DeputyProcess&, HomeTid through, uint64_t page);
 

@@ -25,11 +25,6 @@ def maps_a_locked_file(pid):
     return any(f"{device}:{inode}" in locked for device, inode, _ in mapped_files(pid))
 
 
-def holds_a_posix_lock(pid):
-    lines = [line.split() for line in pathlib.Path("/proc/locks").read_text().splitlines()]
-    return any(words[1] == "POSIX" and words[4] == str(pid) for words in lines)
-
-
 def has_thread_with_own_table(pid):
     syscall = ctypes.CDLL(None).syscall
     return any(syscall(SYS_KCMP, pid, int(tid), table, 0, 0) > 0

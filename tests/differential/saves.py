@@ -10,13 +10,15 @@ from harness import processes
 
 from .events import event, move, rows_of
 from .jobs import FIRST, OUTSIDER
-from .obstacles import has_an_obstacle, has_thread_with_own_table, holds_a_posix_lock
+from .obstacles import has_an_obstacle, has_thread_with_own_table
 from .paths import REBOOT, REFUSAL, RESTORE, SAVE, SAVE_OF_RESTORED
 from .places import Overlay
 from .play import GRACE
 from .waiting import PATIENCE_S, Fault, await_true
 
 ABOUT_A_DESCRIPTOR = re.compile(r"process (\d+) \(.*?\): descriptor (\d+) is (.*)")
+# A guest may meet these again as soon as it is back on its node. The first is an open beside a POSIX lock.
+RETURNS_UNDER_ALWAYS = r"must always be recoverable, and (no checkpoint can cover its call of (open|dup)|it reads files)"
 
 
 def is_open_in(pid, link):
@@ -91,8 +93,8 @@ def places_of(play):
 
 def await_return(play, places):
     def may_be_at_home(actor):
-        # Under always, a guest comes home when it opens a file while it holds a POSIX lock.
-        return has_an_obstacle(actor.pid) or (play.settings["recover"] == "always" and holds_a_posix_lock(actor.pid))
+        why = rows_of(play).get(actor, {}).get("why") or ""
+        return has_an_obstacle(actor.pid) or re.search(RETURNS_UNDER_ALWAYS, why)
 
     def are_back():
         now = places_of(play)

@@ -55,10 +55,30 @@ static void send_to_socket(char* sent) {
     guest_wait_for("the receiver", receiver);
 }
 
+static void send_with_a_descriptor(char* sent) {
+    int ends[2];
+    socketpair(AF_UNIX, SOCK_STREAM, 0, ends);
+    union {
+        struct cmsghdr header;
+        char bytes[CMSG_SPACE(sizeof(int))];
+    } control = {.header = {.cmsg_len = CMSG_LEN(sizeof(int)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS}};
+    struct iovec part = {sent, kFirstPiece + 1};
+    struct msghdr message = {.msg_iov = &part, .msg_iovlen = 1, .msg_control = &control};
+    message.msg_controllen = sizeof control;
+    pid_t receiver = fork();
+    if (receiver == 0)
+        _exit(recvmsg(ends[0], &message, MSG_WAITALL) == kFirstPiece + 1 && message.msg_controllen > 0 ? 0 : 1);
+    TRY(write(ends[1], sent, kFirstPiece));
+    part.iov_len = 1;
+    TRY(sendmsg(ends[1], &message, 0));
+    guest_wait_for("the receiver of a descriptor", receiver);
+}
+
 int main(void) {
     char* sent = marked_buffer();
     write_to_pipe(sent, 0);
     write_to_pipe(sent, 1);
     send_to_socket(sent);
+    send_with_a_descriptor(sent);
     return 0;
 }

@@ -4,7 +4,8 @@ import os
 import pathlib
 import subprocess
 
-from attaching import refused
+from attaching import ask, refused
+from context import read_line
 from delegations import Guest
 from harness.mortal_nodes import mortal_cluster
 from unharmed import built
@@ -112,6 +113,25 @@ def case_a_named_pipe_has_all_that_a_write_has_accepted(ctx):
     guest.has_served("write", 0)
     calls = json.loads(pathlib.Path(ctx.stage.work, "stats").read_text())["calls"]
     ctx.expect(calls["write"]["forwarded"] > 500, f"the node has answered writes to the pipe: {calls['write']}")
+
+
+def case_a_long_write_from_a_rewritten_site_ends_on_its_node_or_at_home(ctx):
+    path, size, beyond_a_frame = os.path.join(ctx.stage.work, "fifo"), 80 << 20, 70 << 20
+    os.mkfifo(path)
+    ctx.user.give(path)
+    for comes_home in False, True:
+        guest = Guest(ctx, "--lanes=always")
+        guest.does("log = os.open('log', os.O_WRONLY | os.O_CREAT); [os.write(log, b'x') for _ in range(200)]")
+        guest.process.stdin.write(f"os.write(os.open('fifo', os.O_WRONLY), bytes({size}))\n".encode())
+        guest.process.stdin.flush()
+        with open(path, "rb") as reader:
+            reader.read(beyond_a_frame)
+            if comes_home:
+                ask(ctx, "migrate", guest.pid, "home")
+            reader.read(size - beyond_a_frame)
+        said = read_line(guest.process.stdout.fileno(), ctx.stage.timeout_s)
+        ctx.expect(said == b"%d\n" % size, f"the write has returned {said}")
+        guest.has_served("write", 100)
 
 
 def case_a_thread_with_its_own_directory_keeps_its_process_at_home(ctx):

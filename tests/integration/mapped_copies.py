@@ -11,6 +11,7 @@ from delegations import Guest, users_file
 from file_systems import mounted, shell
 
 MIB = 1 << 20
+WHOLE_FILE = bytes([fcntl.F_WRLCK]) + bytes(31)  # A struct flock.
 # The mapping is made by libc, because Python's mmap module keeps a descriptor of its own.
 RAW_MAPPINGS = """
 libc = ctypes.CDLL(None, use_errno=True)
@@ -128,8 +129,9 @@ def case_a_mapping_shows_a_change_that_keeps_size_and_time(ctx):
 
 
 def case_a_private_mapping_grows_with_its_file(ctx):
-    for size in 100, 8192:
+    for size, mode in (100, 0o644), (8192, 0o755):
         index = users_file(ctx, "index", bytes(size))
+        index.chmod(mode)
         guest = Mapper(ctx)
         guest.does(f"index = closed_mapping('index', {size})")
         ctx.expect(guest.is_away(), "the mapping has brought it home")
@@ -160,6 +162,18 @@ def case_a_mapping_keeps_the_lock_of_its_file(ctx):
             said = refused(ctx, "migrate", guest.pid, guest.node)
             ctx.expect(b"has a lock" in said and is_locked(data), f"{flags}, {steps}: {said}")
             guest.ends()
+
+
+def case_a_writable_mapping_keeps_the_ofd_lock_of_its_file(ctx):
+    data = users_file(ctx, "data", b"x" * MIB)
+    guest = Mapper(ctx)
+    guest.goes_home()
+    guest.does("file = os.open('data', os.O_RDWR); mapped(file, 1 << 20, mmap.MAP_SHARED, 3)\n"
+               f"libc.fcntl(file, {fcntl.F_OFD_SETLK}, {WHOLE_FILE}); os.close(file)")
+    refused(ctx, "migrate", guest.pid, guest.node)
+    with open(data, "rb") as file:
+        ctx.expect(fcntl.fcntl(file, fcntl.F_OFD_GETLK, WHOLE_FILE)[0] == fcntl.F_WRLCK, "the lock has ended")
+    guest.ends()
 
 
 def case_too_many_mapped_files_refuse_only_that_move(ctx):
@@ -207,6 +221,16 @@ def case_a_deleted_file_keeps_its_content_when_pages_are_dropped(ctx):
     for move in guest.leaves, guest.goes_home, guest.leaves:
         move()
         guest.gives("libc.madvise(data, 8192, mmap.MADV_DONTNEED), show(data, 8192).count(b'y')", (0, 8192))
+    guest.ends()
+
+
+def case_a_mapping_follows_a_deleted_file_that_is_still_open(ctx):
+    guest = Mapper(ctx)
+    guest.goes_home()
+    guest.does("file = os.open('data', os.O_RDWR | os.O_CREAT); os.unlink('data'); os.write(file, bytes(8192))\n"
+               "data = mapped(file, 8192)")
+    guest.leaves()
+    guest.gives("os.pwrite(file, b'ab', 8191), show(libc.mremap(data, 8192, 8193, 1), 8193)[-2:]", (2, b"ab"))
     guest.ends()
 
 

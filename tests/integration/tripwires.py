@@ -45,6 +45,12 @@ def case_tripwires_catch_each_way_to_ask_for_usage(ctx):
     finish(ctx, job)
 
 
+def case_tripwires_are_armed_beside_a_thread_that_only_computes(ctx):
+    job = asker(ctx)
+    take(ctx, job, "x+f")
+    finish(ctx, job)
+
+
 def case_a_threads_stat_counts_its_earlier_stays(ctx):
     program = """if True:
         import sys, time

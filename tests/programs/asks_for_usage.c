@@ -211,8 +211,14 @@ static void check_without_libc(void) {
     EXPECT(ms_of(&used) >= kLeastMs);
 }
 
+static void* compute(void* unused) {
+    for (volatile long step = 0; step >= 0; step++) continue;
+    return unused;
+}
+
 static void take_step(char step) {
-    static pthread_t restless;
+    static pthread_t restless, computing;
+    if (step == 'x') pthread_create(&computing, NULL, compute, NULL);
     if (step == '+') EXPECT(becomes_spared());
     if (step == '-') EXPECT(!becomes_spared());
     if (step == 'f') check_figures(), sem_post(&asked), sem_wait(&answered);
