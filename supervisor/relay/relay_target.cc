@@ -97,7 +97,8 @@ Result<FileKey> RelayTarget::register_file(HomePid pid, const RelayedFile& relay
     UniqueFd copy(fcntl(file, F_DUPFD_CLOEXEC, STDERR_FILENO + 1));
     auto key = copy ? file_server_.register_file(pid, std::move(copy)) : fail_errno("a file that it maps");
     if (key && relayed.watch == KeptFiles::Watch::shared) kept_.watch({pid, 0}, *key, file);
-    if (key && relayed.watch == KeptFiles::Watch::written) file_server_.note_writer(file);
+    // A served file is watched from the start, and a writer would outdate its copy at once.
+    if (key && relayed.watch == KeptFiles::Watch::written && !ServedFile::behind(file)) file_server_.note_writer(file);
     if (!is_path_only(file)) relayed.file->reset();  // A process may map hundreds of files.
     return key;
 }

@@ -6,7 +6,7 @@ import signal
 from context import wait_until
 from interface import Script
 from policy_rules import Evaluator
-from refused_moves import TIMER_OF_PARENT, cluster_of_two, is_balanced
+from refused_moves import FOREIGN_TIMER, cluster_of_two, is_balanced
 
 SIZE = 1 << 20
 TEXT = "".join(f"{n:07}\n" for n in range(SIZE // 8))
@@ -52,7 +52,7 @@ def case_a_write_to_a_full_pipe_outlasts_a_refused_move(ctx):
     # The supervisor finds the first obstacle at once. The node finds the second when it has the image.
     small = script.node("small", "--job-memory=16M").address
     for write in WRITES:
-        for obstacle, node in (TIMER_OF_PARENT, "beta"), ("len(ballast := b'x' * (64 << 20)) * 0", small):
+        for obstacle, node in (FOREIGN_TIMER, "beta"), ("len(ballast := b'x' * (64 << 20)) * 0", small):
             job = block_in_write(ctx, script, write, obstacle)
             script.fails("migrate", job.pid, node)
             ctx.expect(is_balanced(script, job.pid), "it is not balanced any more")

@@ -10,8 +10,10 @@ from policy_rules import Evaluator, ask
 from secure_links import plain_node
 
 GRACE_IN_HELLO = 176
-# A timer_create on the CPU clock of another process, which keeps the caller at home.
-TIMER_OF_PARENT = "ctypes.CDLL(None).syscall(222, ~os.getppid() << 3 | 2, None, ctypes.byref(ctypes.c_int()))"
+# A timer_create on the CPU clock of another process, which keeps the caller at home. Some kernels refuse that of
+# another user, so it is a child's, which then ends.
+FOREIGN_TIMER = ("(ctypes.CDLL(None).syscall(222, ~(clock := subprocess.Popen('cat', stdin=subprocess.PIPE)).pid << 3 | 2,"
+                 " None, ctypes.byref(ctypes.c_int())), clock.communicate())[0]")
 
 
 def cluster_of_two(ctx, script):
@@ -36,7 +38,7 @@ def case_a_refused_move_leaves_a_process_balanced(ctx):
     script = Script(ctx)
     there = cluster_of_two(ctx, script)
     job = Evaluator(script, "--io-bound")
-    job.gives(TIMER_OF_PARENT, 0)
+    job.gives(FOREIGN_TIMER, 0)
     for _ in "to a new supervisor", "within it":
         script.fails("migrate", job.pid, "beta", naming="timer")
         ctx.expect(is_balanced(script, job.pid), "it is not balanced any more")
@@ -56,7 +58,7 @@ def case_a_refused_move_leaves_a_job_its_node(ctx):
                                       (["--local-node"], False, "local")):
         job = Evaluator(script, *options)
         job.gives("ctypes.CDLL(None).syscall(425, 0, None)", -1)  # io_uring_setup brings it home.
-        job.gives(TIMER_OF_PARENT, 0)
+        job.gives(FOREIGN_TIMER, 0)
         if is_pinned:
             script.call("migrate", job.pid, "home")
         script.fails("migrate", job.pid, beta, naming="timer")

@@ -80,4 +80,4 @@ def case_the_follower_of_a_log_comes_home_under_always(ctx):
         wait_until(ctx, has_come_home, "it stays on its node")
         ctx.expect("keep changing" in (why := site.rows()[guest.pid]["why"]), f"it is at home because {why}")
         guest.next()
-        ctx.expect((got := finish(ctx, guest.job)) == b"done\n", f"it has printed {got}")
+        ctx.expect((got := finish(ctx, guest.job, 0)) == b"done\n", f"it has printed {got}")
