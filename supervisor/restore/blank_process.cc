@@ -6,6 +6,7 @@
 #include <sys/wait.h>
 
 #include "loader/image/image_check.h"
+#include "loader/procfs/core_limit.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/masks.h"
 #include "protocol/base/unique_fd.h"
@@ -84,7 +85,7 @@ void BlankProcess::end(int wait_status) {
     int signal = WIFSIGNALED(wait_status) ? WTERMSIG(wait_status) : 0;
     if (signal) {
         calls.call(SYS_rt_sigaction, signal, calls.put(SignalAction()), 0, sizeof(uint64_t));
-        calls.call(SYS_prctl, PR_SET_DUMPABLE, 0);
+        if (leaves_core(signal)) calls.call(SYS_prctl, PR_SET_DUMPABLE, 0);
         tracee::set_signal_mask(tid, ~bit(std::min(signal, 64)));
     }
     user_regs_struct regs{};

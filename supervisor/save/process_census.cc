@@ -128,7 +128,12 @@ Status describe_process(SavedProcess& process, HomePid first) {
     process.exit_signal = static_cast<int32_t>(stat[kExitSignalField]);
     process.wait_status = static_cast<int32_t>(stat[kExitCodeField]);
     if (process.pid == 1) return fail("it is pid 1, as in a container");
-    if (process.is_zombie) return {};
+    // Newer kernels show a status of 0 for a zombie that was not dumpable, and refuse its links.
+    if (std::error_code refusal; process.is_zombie) {
+        const bool is_hidden = std::filesystem::read_symlink(directory + "ns/user", refusal).empty();
+        if (!is_hidden || refusal != std::errc::permission_denied) return {};
+        return fail("it has ended, and the kernel hides its exit status; try again when its parent has waited for it");
+    }
     for (auto tid : tasks_of(pid)) OMX_TRY(check_surroundings(tid, pid, first));
     process.umask = static_cast<uint32_t>(number_in(status, "Umask", 8));
     for (size_t i = 0; i < process.limits.size(); i++)

@@ -117,6 +117,19 @@ def case_a_save_refuses_processes_that_it_cannot_bring_back(ctx):
     ctx.expect(not saves.file.exists(), "a refusal leaves a file")
 
 
+def case_a_save_never_changes_the_status_of_a_zombie_that_was_not_dumpable(ctx):
+    saves = Saves(ctx)
+    job = saves.answerer("child = os.fork()\nif not child: libc.prctl(4, 0); os._exit(3)\n"
+                         "os.waitid(os.P_PID, child, os.WEXITED | os.WNOWAIT)")
+    if saves.ask(job, "open(f'/proc/{child}/stat').read().split()[-1]") == "0":
+        refuses_to_save(saves, job, "hides its exit status")
+    else:
+        saves.save_and_end(job)
+        job = saves.restored()
+    saves.answers(job, "os.waitpid(child, 0)[1]", 3 << 8)
+    saves.finish(job)
+
+
 def case_a_save_is_no_way_out_of_a_policy(ctx):
     need_landlock(ctx)
     saves = Saves(ctx)
