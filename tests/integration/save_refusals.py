@@ -122,7 +122,7 @@ def case_a_save_never_changes_the_status_of_a_zombie_that_was_not_dumpable(ctx):
     job = saves.answerer("child = os.fork()\nif not child: libc.prctl(4, 0); os._exit(3)\n"
                          "os.waitid(os.P_PID, child, os.WEXITED | os.WNOWAIT)")
     if saves.ask(job, "open(f'/proc/{child}/stat').read().split()[-1]") == "0":
-        refuses_to_save(saves, job, "hides its exit status")
+        refuses_to_save(saves, job, ".*hides its exit status")
     else:
         saves.save_and_end(job)
         job = saves.restored()
