@@ -9,6 +9,7 @@
 #include "loader/vdso/rest_call.h"
 #include "protocol/syscalls/marshal.h"
 #include "remote/process/guest.h"
+#include "remote/process/guest_injector.h"
 
 namespace omx {
 namespace {

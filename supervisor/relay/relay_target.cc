@@ -8,6 +8,7 @@
 #include "supervisor/base/job_setup.h"
 #include "supervisor/base/spare_descriptors.h"
 #include "supervisor/fs/file_server.h"
+#include "supervisor/host/served_file.h"
 #include "supervisor/lifecycle/termination.h"
 #include "supervisor/process/deputy_injector.h"
 #include "supervisor/process/migration_registry.h"

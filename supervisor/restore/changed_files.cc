@@ -7,6 +7,7 @@
 #include <set>
 
 #include "loader/os/access_time.h"
+#include "loader/procfs/maps.h"
 #include "protocol/base/stderr.h"
 #include "supervisor/savefile/file_digests.h"
 

@@ -18,7 +18,7 @@ from .waiting import PATIENCE_S, Fault, await_true
 
 ABOUT_A_DESCRIPTOR = re.compile(r"process (\d+) \(.*?\): descriptor (\d+) is (.*)")
 # A guest may meet these again as soon as it is back on its node. The first is an open beside a POSIX lock.
-RETURNS_UNDER_ALWAYS = r"must always be recoverable, and (no checkpoint can cover its call of (open|dup)|it reads files)"
+RETURNS_UNDER_ALWAYS = r"always be recoverable, and (no checkpoint can cover its call of (open|dup)|it reads files)"
 
 
 def is_open_in(pid, link):

@@ -12,8 +12,8 @@ from secure_links import plain_node
 GRACE_IN_HELLO = 176
 # A timer_create on the CPU clock of another process, which keeps the caller at home. Some kernels refuse that of
 # another user, so it is a child's, which then ends.
-FOREIGN_TIMER = ("(ctypes.CDLL(None).syscall(222, ~(clock := subprocess.Popen('cat', stdin=subprocess.PIPE)).pid << 3 | 2,"
-                 " None, ctypes.byref(ctypes.c_int())), clock.communicate())[0]")
+FOREIGN_TIMER = ("(clock := subprocess.Popen('cat', stdin=subprocess.PIPE), ctypes.CDLL(None).syscall("
+                 "222, ~clock.pid << 3 | 2, None, ctypes.byref(ctypes.c_int())), clock.communicate())[1]")
 
 
 def cluster_of_two(ctx, script):
