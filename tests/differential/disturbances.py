@@ -3,8 +3,8 @@ from .jobs import FIRST, NODES, step
 
 
 class Disturbances:
-    def __init__(self, chance, place, recover):
-        self.chance, self.place, self.recover = chance, place, recover
+    def __init__(self, chance, place, recover, container):
+        self.chance, self.place, self.recover, self.container = chance, place, recover, container
         self.may_restore = True
 
     def departure(self, name=FIRST):

@@ -56,7 +56,7 @@ class Generator:
         # The guest signals the outsider, which has no pid in a container with its own pids.
         if seed % 6 == 1 and self.container in (None, "mounts"):
             self.prelude += busy_polls(random.Random(f"polls {seed}"))
-        self.prelude[:0] = subject_steps(seed, self.file_system, self.recover)
+        self.prelude[:0] = subject_steps(seed, self.file_system, self.recover, self.container)
         has_changed_input = seed % 7 in (2, 3) and self.recover != "off"
         self.ending = changed_input(random.Random(f"changed input {seed}")) if has_changed_input else []
         self.saving = random.Random(f"saves {seed}")

@@ -47,6 +47,8 @@ class Mappings:
         slot, access = view.number, "b" if view.is_writable else "r"
         flags = access if view.sharing == "shared" else "r"
         closes = view.has_flock or self.chance.random() < 0.5
+        # In a container, such a mapping rightly keeps a process at home once its descriptor is closed.
+        closes = closes and not (self.disturbances.container and flags == "b")
         # An overlay copies a file at its first change, and older mappings natively keep showing the original.
         return [*[do(OUTSIDER, f"write {view.path} a 0 w", "sleep 25")] * view.file_changes,
                 do(FIRST, f"open {slot} {view.path} {flags}", *[f"lock {slot} flock read"] * view.has_flock,
