@@ -17,8 +17,8 @@ from .play import GRACE
 from .waiting import PATIENCE_S, Fault, await_true
 
 ABOUT_A_DESCRIPTOR = re.compile(r"process (\d+) \(.*?\): descriptor (\d+) is (.*)")
-# A guest may meet these again as soon as it is back on its node. The first is an open beside a POSIX lock.
-RETURNS_UNDER_ALWAYS = r"always be recoverable, and (no checkpoint can cover its call of (open|dup)|it reads files)"
+# Under always, a guest that is back on its node may at once make a call that no checkpoint covers, such as a fork.
+RETURNS_UNDER_ALWAYS = r"must always be recoverable, and (no checkpoint can cover its call|it reads files)"
 
 
 def is_open_in(pid, link):
