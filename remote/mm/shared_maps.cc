@@ -183,6 +183,7 @@ void GuestMappings::on_shared_over(const SharedOver& over) {
     if (!file) return;
     for (auto& [pid, p] : guests_.processes()) {
         if (p->arrival) continue;                                  // home hasn't let it go yet, and won't
+        if (p->stage == Process::Stage::starting) continue;        // Until its exec it has the worker's mappings.
         if (has_mapped(*p, *file) || may_be_mapping(*p, over.handle)) source_.bring_home(*p, over.reason, "mmap");
     }
     look_for_done();
