@@ -1,5 +1,6 @@
 """`omxsup run --save-to`: periodic saves, the last save at a shutdown, and the events after which there is none."""
 import os
+import pathlib
 import re
 import signal
 import struct
@@ -130,6 +131,9 @@ def case_a_job_that_handles_an_interrupt_keeps_its_last_save(ctx):
     job.send_signal(signal.SIGINT)
     ctx.expect("is not saved to" in (said := saves.error_line_of(job)), f"after ^C it says {said!r}")
     saves.answers(job, "seen", [1])
+    # Python would not notice a signal that comes just before its read.
+    call = pathlib.Path(f"/proc/{job.pid}/syscall")
+    await_value(call.read_text, lambda now: now.startswith("0 0x0 "), "it to wait for input")
     job.terminate()
     is_ended(saves, job, 3)
     expect_restored(saves, "seen", [])
