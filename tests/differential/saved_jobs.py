@@ -97,6 +97,17 @@ def outside_pipe(chance, event):
             step(event), *(do(name, "read 7 999", "close 7") for name in holders)]
 
 
+def is_semaphore_within_job(earlier_steps):
+    """A restored process that maps one rightly stays at home. While the outsider has it too, a save is refused."""
+    users = set()
+    for each in earlier_steps:
+        if has_operation(each, "sem-open"):
+            users |= {turn.process for turn in each.turns}
+        elif has_operation(each, "sem close"):
+            users -= {turn.process for turn in each.turns}
+    return bool(users) and OUTSIDER not in users
+
+
 def add(chance, steps, event, boundaries):
     """The event comes between any two steps or in an unordered one, or with steps of its own before a boundary."""
     gaps = list((gaps_for_a_restore if event.startswith("restore") else gaps_for_a_save)(steps))
@@ -109,6 +120,8 @@ def add(chance, steps, event, boundaries):
         steps[index] = with_event(steps[index], event)
     else:
         index = chance.choice(between_scenes if callable(way) else gaps)
+        if event.startswith("restore") and is_semaphore_within_job(steps[:index]):
+            event = "save"
         steps[index:index] = way(chance, event) if callable(way) else [step(event)]
 
 
