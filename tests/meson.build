@@ -104,7 +104,7 @@ endforeach
 differential = [files('differential/run')] + run_arguments
 test('generated jobs with fixed seeds', python, args: differential + ['--seeds=0-30', '--all-paths'], depends: omxsup,
   suite: 'differential', timeout: 1200, priority: 1)
-foreach job : ['checkpoints-in-a-long-write', 'input-changed-in-the-same-second']
+foreach job : ['checkpoints-in-a-long-write', 'input-changed-in-the-same-second', 'long-write-under-always']
   test('replay of ' + job, python, depends: omxsup, suite: 'differential', timeout: 300,
     args: differential + ['--shrink=0', '--replay', files('differential/replays' / job + '.job')])
 endforeach

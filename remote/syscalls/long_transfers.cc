@@ -10,6 +10,7 @@
 
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/marshal_sizes.h"
+#include "protocol/syscalls/transfer_piece.h"
 #include "remote/process/long_transfers.h"
 #include "remote/session/one_way_calls.h"
 #include "remote/signals/signal_delivery.h"
@@ -59,7 +60,8 @@ std::optional<LongTransfer> LongTransfer::of(const Call& call, GuestMemory& memo
 
 LongTransfer::Call LongTransfer::next_piece() const {
     uint32_t nr = offset ? (writes ? SYS_pwrite64 : SYS_pread64) : (writes ? SYS_write : SYS_read);
-    return {nr, {whole.args[0], left.front().at, std::min(left.front().bytes, kPieceBytes), offset ? *offset + done : 0}};
+    auto place = static_cast<uint64_t>(done > 0 ? TransferPiece::later : TransferPiece::first);
+    return {nr, {whole.args[0], left.front().at, std::min(left.front().bytes, kPieceBytes), offset ? *offset + done : 0, 0, place}};
 }
 
 bool LongTransfer::goes_on_after(int64_t result) {

@@ -13,6 +13,7 @@
 #include "protocol/base/masks.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
+#include "protocol/syscalls/transfer_piece.h"
 #include "supervisor/containers/container_procfs.h"
 #include "supervisor/delegation/late_writes.h"
 #include "supervisor/process/process_table.h"
@@ -267,12 +268,15 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     auto* previous = guest->epoch->previous();
     bool is_in_previous = previous && previous->checkpoint.calls.is_repeated(head);
     bool is_behind_others = !guest->deferred.empty();
+    auto piece = transfer_piece_of(head.args);
+    bool is_whole = piece == TransferPiece::none;
     if (!is_behind_others) {
         if (is_harmless(p, *guest, head, kind, body)) return {};
         // It must not come home for such a call, because the other guest's memory would stay on the node.
         if (is_only_checked_at_home(head.nr) && guest->epoch->output.is_empty()) return {};
-        if (is_repeated && carries(p, *guest, head, body, is_in_previous)) return {Verdict::Kind::run_in_deputy};
-        if (kind == CallClass::writes && guest->mode == RecoverMode::always)
+        if (is_repeated && is_whole && carries(p, *guest, head, body, is_in_previous))
+            return {Verdict::Kind::run_in_deputy};
+        if (kind == CallClass::writes && is_whole && guest->mode == RecoverMode::always)
             if (auto result = hold(p, *guest, head, body)) return {Verdict::Kind::done, *result};
     }
     bool only_waits = is_behind_others || !guest->epoch->output.is_empty();
@@ -280,7 +284,8 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     auto pid = p.pid;
     bool tries_checkpoint = repeats_.prefers_checkpoint(*guest, pid, head, body);
     if (!tries_checkpoint && may_repeat(p, *guest, head, body)) return {};
-    if (hooks_.checkpoint_first(p, head.nr, only_waits || can_be_carried(head.nr, head.args)))
+    bool is_carriable = only_waits || (is_whole && can_be_carried(head.nr, head.args));
+    if (piece != TransferPiece::later && hooks_.checkpoint_first(p, head.nr, is_carriable))
         return {Verdict::Kind::not_yet};
     guest = protections_.find(pid);
     if (tries_checkpoint && guest && guest->epoch && may_repeat(p, *guest, head, body)) return {};
