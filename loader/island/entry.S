@@ -1,4 +1,4 @@
-// The island's assembler part. A stub (remote/fastpath/call_sites.cc) jumps here with the lock and the registers of a system
+// The island's assembler part. A stub (remote/forwarding/island/call_sites.cc) jumps here with the lock and the registers of a system
 // call, of which a call may change only rax, rcx and r11. Vector registers are never touched.
 #include "loader/island/island.h"
 

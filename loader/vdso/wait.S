@@ -1,4 +1,4 @@
-/* The rest of a wait whose relative time-out began elsewhere (supervisor/calls/wait_frame.h). A thread is put at one of the two
+/* The rest of a wait whose relative time-out began elsewhere (supervisor/process/blocked_calls/wait_frame.h). A thread is put at one of the two
  * system calls, with a frame below its red zone. It returns to the program with the program's own registers and flags, and
  * needs no tracer for that. */
 #include "rest_mark.h"
@@ -49,7 +49,7 @@ make_call:
     .cfi_endproc
     .size __omx_wait, . - __omx_wait
 
-/* The rest of a half-done write or receive (supervisor/process/rest_frame.h), in one call or two. The program gets the sum of all
+/* The rest of a half-done write or receive (supervisor/process/records/rest_frame.h), in one call or two. The program gets the sum of all
  * parts. No instruction here changes the flags. */
     .globl __omx_rest
     .type __omx_rest, @function

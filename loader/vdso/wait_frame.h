@@ -1,4 +1,4 @@
-/* What wait.S, supervisor/calls/wait_frame.cc and rest_frame.cc agree on. Offsets are in bytes. */
+/* What wait.S, supervisor/process/blocked_calls/wait_frame.cc and rest_frame.cc agree on. Offsets are in bytes. */
 #ifndef OMX_WAIT_FRAME_H
 #define OMX_WAIT_FRAME_H
 

@@ -1,4 +1,5 @@
-// The states of a process at home (supervisor/state/process_state.h). They are here because the recorder names them.
+// The states of a process at home (supervisor/process/state/process_state.h). They are here because the recorder names
+// them.
 #pragma once
 #include <array>
 #include <cstdint>

@@ -1,7 +1,7 @@
-// A node divides a read or write of a file that is longer than a frame (remote/syscalls/long_transfers.cc). The thread
-// cannot stop between the pieces, so home must not make a later one wait for a checkpoint. A piece therefore names its
-// place in the sixth argument, which read, write, pread64 and pwrite64 ignore. The values are no valid addresses, and a
-// call that has one by chance is only protected less well.
+// A node divides a read or write of a file that is longer than a frame (remote/forwarding/syscalls/long_transfers.cc).
+// The thread cannot stop between the pieces, so home must not make a later one wait for a checkpoint. A piece therefore
+// names its place in the sixth argument, which read, write, pread64 and pwrite64 ignore. The values are no valid
+// addresses, and a call that has one by chance is only protected less well.
 #pragma once
 #include <cstdint>
 

@@ -6,7 +6,7 @@
 #include <unordered_set>
 
 #include "protocol/base/kernel_abi.h"
-#include "remote/process/guest.h"
+#include "remote/process/records/guest.h"
 
 namespace omx {
 

@@ -8,16 +8,16 @@
 #include "loader/dump/capture.h"
 #include "loader/image/thread_state.h"
 #include "remote/base/debug.h"
-#include "remote/fs/metadata_cache.h"
+#include "remote/files/cache/metadata_cache.h"
+#include "remote/forwarding/signals/signal_masks.h"
+#include "remote/forwarding/syscalls/syscall_forwarder.h"
+#include "remote/forwarding/time/timekeeper.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
+#include "remote/links/home/one_way_calls.h"
 #include "remote/migration/migration_source.h"
-#include "remote/process/guest_injector.h"
-#include "remote/process/guest_registry.h"
-#include "remote/session/one_way_calls.h"
-#include "remote/signals/signal_masks.h"
-#include "remote/syscalls/syscall_forwarder.h"
-#include "remote/time/timekeeper.h"
+#include "remote/process/records/guest_injector.h"
+#include "remote/process/records/guest_registry.h"
 
 namespace omx {
 namespace {

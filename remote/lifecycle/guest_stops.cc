@@ -9,18 +9,18 @@
 
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
-#include "remote/fastpath/journals.h"
-#include "remote/fastpath/site_rewriting.h"
+#include "remote/files/mappings/remote_accesses.h"
+#include "remote/forwarding/island/journals.h"
+#include "remote/forwarding/island/site_rewriting.h"
+#include "remote/forwarding/signals/signal_delivery.h"
+#include "remote/forwarding/signals/signal_masks.h"
+#include "remote/forwarding/syscalls/syscall_forwarder.h"
+#include "remote/forwarding/time/timekeeper.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_source.h"
-#include "remote/mm/remote_accesses.h"
-#include "remote/process/guest_injector.h"
-#include "remote/process/guest_registry.h"
-#include "remote/signals/signal_delivery.h"
-#include "remote/signals/signal_masks.h"
-#include "remote/syscalls/syscall_forwarder.h"
-#include "remote/time/timekeeper.h"
+#include "remote/process/records/guest_injector.h"
+#include "remote/process/records/guest_registry.h"
 
 namespace omx {
 

@@ -8,10 +8,10 @@
 #include <algorithm>
 
 #include "remote/base/debug.h"
+#include "remote/forwarding/syscalls/syscall_forwarder.h"
 #include "remote/lifecycle/clone_queue.h"
-#include "remote/process/guest_registry.h"
-#include "remote/session/one_way_calls.h"
-#include "remote/syscalls/syscall_forwarder.h"
+#include "remote/links/home/one_way_calls.h"
+#include "remote/process/records/guest_registry.h"
 
 namespace omx {
 

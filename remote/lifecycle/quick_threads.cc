@@ -10,11 +10,11 @@
 
 #include "loader/os/task_status.h"
 #include "remote/base/debug.h"
+#include "remote/forwarding/signals/signal_delivery.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/guest_stops.h"
 #include "remote/migration/migration_source.h"
-#include "remote/process/worker_setup.h"
-#include "remote/signals/signal_delivery.h"
+#include "remote/process/records/worker_setup.h"
 
 namespace omx {
 

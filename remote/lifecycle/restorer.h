@@ -5,11 +5,11 @@
 #include <unordered_map>
 #include <vector>
 
-#include "remote/cache/shared_copies.h"
-#include "remote/process/guest.h"
-#include "remote/process/guest_priority.h"
-#include "remote/process/images.h"
-#include "remote/process/worker_setup.h"
+#include "remote/files/contents/shared_copies.h"
+#include "remote/process/records/guest.h"
+#include "remote/process/records/images.h"
+#include "remote/process/records/worker_setup.h"
+#include "remote/process/start/guest_priority.h"
 
 namespace omx {
 

@@ -5,8 +5,8 @@
 
 #include "loader/restore/restore.h"
 #include "protocol/security/route_messages.h"
-#include "remote/cache/shared_copies.h"
-#include "remote/process/guest.h"
+#include "remote/files/contents/shared_copies.h"
+#include "remote/process/records/guest.h"
 
 namespace omx {
 

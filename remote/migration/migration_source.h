@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "protocol/security/route_messages.h"
-#include "remote/process/guest.h"
+#include "remote/process/records/guest.h"
 
 namespace omx {
 

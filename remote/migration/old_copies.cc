@@ -8,10 +8,10 @@
 #include <unistd.h>
 
 #include "loader/restore/restore.h"
+#include "remote/forwarding/signals/signal_delivery.h"
 #include "remote/migration/migration_source.h"
-#include "remote/process/guest_injector.h"
-#include "remote/process/homing.h"
-#include "remote/signals/signal_delivery.h"
+#include "remote/process/records/guest_injector.h"
+#include "remote/process/records/homing.h"
 
 namespace omx {
 

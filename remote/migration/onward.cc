@@ -2,9 +2,9 @@
 // but its memory takes the straight way, over a peer link between the two nodes. Where there can't be one, it goes by home.
 #include "protocol/wire/reasons.h"
 #include "remote/lifecycle/restorer.h"
+#include "remote/links/peers/peer_links.h"
 #include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
-#include "remote/peers/peer_links.h"
 
 namespace omx {
 

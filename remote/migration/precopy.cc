@@ -12,12 +12,12 @@
 #include "loader/image/thread_state.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
-#include "remote/checkpoints/checkpoint_source.h"
+#include "remote/checkpoints/pages/checkpoint_source.h"
 #include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
-#include "remote/process/guest_injector.h"
-#include "remote/process/island_state.h"
-#include "remote/process/worker_setup.h"
+#include "remote/process/records/guest_injector.h"
+#include "remote/process/records/worker_setup.h"
+#include "remote/process/state/island_state.h"
 
 namespace omx {
 

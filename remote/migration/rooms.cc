@@ -2,10 +2,10 @@
 // to be filled, before it has a plan (loader/stub/stub.c); the plan leaves them where they are.
 #include <sys/mman.h>
 
-#include "remote/families/families.h"
+#include "remote/checkpoints/families/families.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_destination.h"
-#include "remote/process/worker_setup.h"
+#include "remote/process/records/worker_setup.h"
 
 namespace omx {
 

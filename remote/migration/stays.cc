@@ -4,13 +4,13 @@
 #include <iterator>
 
 #include "protocol/base/kernel_abi.h"
+#include "remote/forwarding/signals/signal_delivery.h"
+#include "remote/forwarding/syscalls/syscall_forwarder.h"
+#include "remote/forwarding/time/timekeeper.h"
 #include "remote/migration/migration_source.h"
-#include "remote/process/guest_injector.h"
-#include "remote/process/guest_registry.h"
-#include "remote/process/homing.h"
-#include "remote/signals/signal_delivery.h"
-#include "remote/syscalls/syscall_forwarder.h"
-#include "remote/time/timekeeper.h"
+#include "remote/process/records/guest_injector.h"
+#include "remote/process/records/guest_registry.h"
+#include "remote/process/records/homing.h"
 
 namespace omx {
 

@@ -83,7 +83,7 @@ struct socket_name {
     long supervisor, resident;
 };
 
-// Steps to the next of omxsup's names in the text of /proc/net/unix (supervisor/control/control_socket.h).
+// Steps to the next of omxsup's names in the text of /proc/net/unix (supervisor/links/control/control_socket.h).
 static int next_name(struct socket_name* name) {
     static const char kPrefix[] = " @omxsup/";
     char* end = strstr(name->text, kPrefix);

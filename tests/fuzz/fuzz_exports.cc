@@ -5,7 +5,7 @@
 #include <filesystem>
 #include <fstream>
 
-#include "remote/exports/file_requests.h"
+#include "remote/files/exports/file_requests.h"
 #include "tests/fuzz/mutate.h"
 
 using namespace omx;

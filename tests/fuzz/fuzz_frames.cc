@@ -1,5 +1,5 @@
 // Feeds broken bodies to every frame decoder and broken streams to a link. fuzz_frames SECONDS [SEED]
-#include "remote/cache/cache_socket.h"
+#include "remote/files/contents/cache_socket.h"
 #include "loader/os/cpu.h"
 #include "protocol/metadata/process_facts.h"
 #include "protocol/transport/link.h"

@@ -1,9 +1,9 @@
 // Feeds broken records and statuses of jobs to their decoders. fuzz_jobs SECONDS [SEED]
 #include "protocol/security/hex.h"
-#include "supervisor/control/job_status.h"
-#include "supervisor/summary/job_account.h"
-#include "supervisor/summary/job_summary.h"
-#include "supervisor/tools/job_views.h"
+#include "supervisor/cli/jobs/job_views.h"
+#include "supervisor/job/history/job_account.h"
+#include "supervisor/job/summary/job_summary.h"
+#include "supervisor/links/control/job_status.h"
 #include "tests/fuzz/mutate.h"
 
 using namespace omx;

@@ -9,7 +9,7 @@
 #include "protocol/security/handshakes.h"
 #include "protocol/security/hex.h"
 #include "protocol/security/voucher.h"
-#include "supervisor/admin/member_change.h"
+#include "supervisor/cli/members/member_change.h"
 
 using namespace omx;
 

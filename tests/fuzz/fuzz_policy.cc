@@ -4,7 +4,7 @@
 #include "policy/files/policy_parser.h"
 #include "policy/rules/node_rules.h"
 #include "policy/rules/program_rules.h"
-#include "remote/admin/node_config.h"
+#include "remote/daemon/admin/node_config.h"
 #include "tests/fuzz/mutate.h"
 
 using namespace omx;

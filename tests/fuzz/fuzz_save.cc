@@ -3,9 +3,9 @@
 
 #include "loader/image/image_check.h"
 #include "protocol/security/hex.h"
-#include "supervisor/restore/save_info.h"
-#include "supervisor/savefile/file_digests.h"
-#include "supervisor/savefile/tree_plan.h"
+#include "supervisor/cli/saving/save_info.h"
+#include "supervisor/saving/file/file_digests.h"
+#include "supervisor/saving/file/tree_plan.h"
 #include "tests/fuzz/mutate.h"
 #include "tests/unit/small_save.h"
 

@@ -1,7 +1,7 @@
 // With OMXSUP_TEST_EARLY_WARNINGS, a job warns of an exposed process after a second instead of minutes.
 #include <cstdlib>
 
-#include "supervisor/recovery/exposure_history.h"
+#include "supervisor/migration/to_checkpoint/exposure_history.h"
 
 namespace omx {
 

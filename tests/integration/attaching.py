@@ -165,7 +165,7 @@ def case_let_go_while_it_makes_a_thread(ctx):
 
 
 def case_attached_in_the_moment_in_which_it_executes(ctx):
-    """Then the kernel has each of the two wait for the other: see Seizing in supervisor/cli/attach.cc."""
+    """Then the kernel has each of the two wait for the other: see Seizing in supervisor/cli/run/attach.cc."""
     for _ in range(8):
         process = ctx.start([ctx.guest("executes_when_it_is_traced")])
         read_line(process.stdout.fileno(), ctx.stage.timeout_s)

@@ -140,24 +140,24 @@ class Structure(InDirectory):
 
     def test_reports_each_planted_violation(self):
         self.append("protocol/base/result.cc", '#include "protocol/transport/link.h"\n')
-        self.append("supervisor/cli/ps.cc", '#include "supervisor/job/job.h"\n')
+        self.append("supervisor/cli/status/ps.cc", '#include "supervisor/job/loop/job.h"\n')
         self.replace("tests/structure/rules.toml", "upward_includes = [", 'upward_includes = [["a.cc", "b.h"],')
         self.write("remote/stray.cc", "")
-        self.replace("supervisor/job/job.h", "private:", "private:" + "void more(int);" * 40)
+        self.replace("supervisor/job/loop/job.h", "private:", "private:" + "void more(int);" * 40)
         self.write("remote/base/big.h", "class Big {\n" + "int get() const { return 1; }\n" * 61 + "};\n")
-        self.append("supervisor/cli/ps.cc", "void FileServer::elsewhere() {}\n")
+        self.append("supervisor/cli/status/ps.cc", "void FileServer::elsewhere() {}\n")
         self.write("remote/base/twice.h", "struct JobSetup {};\n")
-        self.replace("supervisor/fs/file_server.h", "private:", "void wider();\nprivate:\nfriend class Job;")
-        self.replace("supervisor/session/old_copies.h", "private:", "private:\nDetacher& detacher_;")
+        self.replace("supervisor/files/contents/file_server.h", "private:", "void wider();\nprivate:\nfriend class Job;")
+        self.replace("supervisor/links/node/old_copies.h", "private:", "private:\nDetacher& detacher_;")
         self.write("remote/fs/hub.h", "class Hub {\n    Restorer& restorer_;\n};\n")
-        self.append("supervisor/migration/stays.cc", "void go(DeputyProcess& p) { p.homecoming.reset(); }\n")
-        self.replace("supervisor/state/process_state.h", "public:", "public:\n    bool is_away = false;")
-        self.append("supervisor/signals/woken.cc", '#include "supervisor/lifecycle/detacher.h"\n')
+        self.append("supervisor/migration/to_home/stays.cc", "void go(DeputyProcess& p) { p.homecoming.reset(); }\n")
+        self.replace("supervisor/process/state/process_state.h", "public:", "public:\n    bool is_away = false;")
+        self.append("supervisor/forwarding/signals/woken.cc", '#include "supervisor/lifecycle/detach/detacher.h"\n')
         self.append("remote/migration/stays.cc", "void reset(Homing& h) { h.state = MigrationState(kind); }\n")
-        self.replace("supervisor/mm/large_mappings.h", "private:", "private:\n    std::function<void()> callback_;")
-        self.replace("supervisor/calls/deputy_call.h", "public:", "public:\n    bool is_open = false;")
-        self.replace("remote/calls/forwarded_call.h", "public:", "public:\n    GuestCall& edit();")
-        self.append("remote/calls/forwarded_call.cc", "#include <unistd.h>\n")
+        self.replace("supervisor/files/mappings/large_mappings.h", "private:", "private:\n    std::function<void()> callback_;")
+        self.replace("supervisor/process/state/deputy_call.h", "public:", "public:\n    bool is_open = false;")
+        self.replace("remote/process/state/forwarded_call.h", "public:", "public:\n    GuestCall& edit();")
+        self.append("remote/process/state/forwarded_call.cc", "#include <unistd.h>\n")
         for number in range(36):
             self.write(f"remote/time/file{number}.cc", "")
         self.append("docs/internals/design.md", "See supervisor/gone.cc.\n")
@@ -165,7 +165,7 @@ class Structure(InDirectory):
         self.write("docs/guide/unlisted.md", "# Unlisted\n")
         said = self.call(sys.executable, ROOT / "tests/structure/run", "--root", self.directory, status=1)
         expected = ["ProcessState lets others", "woken.cc: includes supervisor/lifecycle", "supervisor: a cycle has",
-                    "result.cc: includes protocol/transport/link.h", "ps.cc: includes supervisor/job/job.h",
+                    "result.cc: includes protocol/transport/link.h", "ps.cc: includes supervisor/job/loop/job.h",
                     "a.cc no longer includes b.h", "stray.cc: its folder is in no layer", "and may have 40",
                     "Big has 61 methods", "ps.cc: defines a method of FileServer", "JobSetup is also defined",
                     "FileServer has public =", "FileServer has a friend", "OldCopies has references =",

@@ -4,7 +4,7 @@
 
 #include "loader/dump/capture.h"
 #include "loader/procfs/proc_files.h"
-#include "supervisor/savefile/saved_job.h"
+#include "supervisor/saving/file/saved_job.h"
 
 namespace omx {
 

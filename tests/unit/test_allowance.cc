@@ -8,7 +8,7 @@
 #include <csignal>
 #include <list>
 
-#include "supervisor/host/inotify.h"
+#include "supervisor/base/os/inotify.h"
 
 using namespace omx;
 

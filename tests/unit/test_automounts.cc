@@ -4,7 +4,7 @@
 #include <sstream>
 
 #include "loader/os/automounts.h"
-#include "supervisor/fs/mount_table.h"
+#include "supervisor/files/cache/mount_table.h"
 
 using namespace omx;
 

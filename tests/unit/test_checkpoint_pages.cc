@@ -5,8 +5,8 @@
 
 #include "loader/image/image_check.h"
 #include "loader/pages/checkpoint_digests.h"
-#include "supervisor/protection/machine_ledger.h"
-#include "supervisor/protection/page_store.h"
+#include "supervisor/checkpoints/guard/machine_ledger.h"
+#include "supervisor/checkpoints/pages/page_store.h"
 
 using namespace omx;
 

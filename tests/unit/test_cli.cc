@@ -1,5 +1,5 @@
 // What the words of a command line mean; above all, where COMMAND begins.
-#include "supervisor/cli/cli.h"
+#include "supervisor/cli/main/cli.h"
 #include <cstdlib>
 #include <doctest/doctest.h>
 

@@ -2,8 +2,8 @@
 
 #include "protocol/metadata/container_paths.h"
 #include "protocol/metadata/name_tree.h"
-#include "supervisor/containers/container_procfs.h"
-#include "supervisor/views/id_map.h"
+#include "supervisor/files/containers/id_map.h"
+#include "supervisor/process/open_files/container_procfs.h"
 
 using namespace omx;
 

@@ -1,5 +1,5 @@
-#include "remote/cache/cache_socket.h"
-#include "remote/cache/contents.h"
+#include "remote/files/contents/cache_socket.h"
+#include "remote/files/contents/contents.h"
 #include <doctest/doctest.h>
 #include <sys/socket.h>
 #include <sys/stat.h>

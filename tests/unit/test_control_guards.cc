@@ -6,7 +6,7 @@
 
 #include "policy/files/accounts.h"
 #include "policy/files/policy_parser.h"
-#include "supervisor/control/control_socket.h"
+#include "supervisor/links/control/control_socket.h"
 
 using namespace omx;
 

@@ -2,8 +2,8 @@
 
 #include <random>
 
-#include "remote/cache/large_twin.h"
-#include "remote/delegation/read_buffer.h"
+#include "remote/files/contents/large_twin.h"
+#include "remote/files/delegation/read_buffer.h"
 
 using namespace omx;
 

@@ -4,7 +4,7 @@
 
 #include <csignal>
 
-#include "supervisor/process/departure.h"
+#include "supervisor/process/records/departure.h"
 
 using namespace omx;
 

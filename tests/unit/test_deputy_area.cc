@@ -6,7 +6,7 @@
 #include <array>
 
 #include "protocol/base/unique_fd.h"
-#include "supervisor/calls/deputy_area.h"
+#include "supervisor/process/parasite/deputy_area.h"
 
 using namespace omx;
 

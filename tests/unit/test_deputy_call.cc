@@ -9,7 +9,7 @@
 #include <set>
 
 #include "protocol/syscalls/marshal_sizes.h"
-#include "supervisor/calls/deputy_call.h"
+#include "supervisor/process/state/deputy_call.h"
 #include "tests/unit/violations.h"
 
 using namespace omx;

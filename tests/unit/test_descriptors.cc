@@ -1,5 +1,5 @@
 // What the supervisor may know of a deputy's descriptors, and for how long.
-#include "supervisor/calls/descriptors.h"
+#include "supervisor/process/open_files/descriptors.h"
 #include <doctest/doctest.h>
 #include <fcntl.h>
 #include <sys/syscall.h>

@@ -1,7 +1,7 @@
 #include <doctest/doctest.h>
 
-#include "remote/syscalls/empty_polls.h"
-#include "remote/syscalls/wait_credit.h"
+#include "remote/forwarding/syscalls/empty_polls.h"
+#include "remote/forwarding/syscalls/wait_credit.h"
 
 using namespace omx;
 using namespace std::chrono_literals;

@@ -1,6 +1,6 @@
 #include <doctest/doctest.h>
 
-#include "supervisor/recovery/exposure_history.h"
+#include "supervisor/migration/to_checkpoint/exposure_history.h"
 
 using namespace omx;
 

@@ -4,8 +4,8 @@
 
 #include "loader/image/image_check.h"
 #include "policy/cluster/planner.h"
-#include "remote/families/stub_layout.h"
-#include "supervisor/protection/page_store.h"
+#include "remote/checkpoints/families/stub_layout.h"
+#include "supervisor/checkpoints/pages/page_store.h"
 
 using namespace omx;
 

@@ -1,6 +1,6 @@
-#include "remote/cache/cache_socket.h"
-#include "remote/cache/file_cache.h"
-#include "remote/daemon/sandbox.h"
+#include "remote/daemon/main/sandbox.h"
+#include "remote/files/contents/cache_socket.h"
+#include "remote/files/contents/file_cache.h"
 #include <dirent.h>
 #include <doctest/doctest.h>
 #include <fcntl.h>

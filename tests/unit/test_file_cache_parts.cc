@@ -1,9 +1,9 @@
 // The node's parts of the file cache that need no guest.
 #include <doctest/doctest.h>
 
-#include "remote/base/descriptor_table.h"
-#include "remote/base/mask_changes.h"
-#include "remote/cache/small_files.h"
+#include "remote/files/contents/small_files.h"
+#include "remote/process/state/descriptor_table.h"
+#include "remote/process/state/mask_changes.h"
 
 using namespace omx;
 

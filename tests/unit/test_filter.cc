@@ -1,6 +1,6 @@
 #include "loader/restore/restore.h"
 #include "protocol/syscalls/table.h"
-#include "remote/process/filter.h"
+#include "remote/process/traps/filter.h"
 #include "tests/unit/bpf_machine.h"
 #include <algorithm>
 #include <doctest/doctest.h>

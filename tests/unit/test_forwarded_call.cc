@@ -3,7 +3,7 @@
 
 #include <vector>
 
-#include "remote/calls/forwarded_call.h"
+#include "remote/process/state/forwarded_call.h"
 #include "tests/unit/violations.h"
 
 using namespace omx;

@@ -1,5 +1,5 @@
 #include "remote/base/guest_clocks.h"
-#include "supervisor/base/home_clocks.h"
+#include "supervisor/base/os/home_clocks.h"
 #include <doctest/doctest.h>
 #include <unistd.h>
 

@@ -2,8 +2,8 @@
 
 #include <fstream>
 
-#include "remote/limits/guest_cgroups.h"
-#include "remote/process/cpu_numbering.h"
+#include "remote/daemon/limits/guest_cgroups.h"
+#include "remote/process/start/cpu_numbering.h"
 
 using namespace omx;
 

@@ -1,4 +1,4 @@
-#include "supervisor/calls/interrupted_calls.h"
+#include "supervisor/process/blocked_calls/interrupted_calls.h"
 
 #include <doctest/doctest.h>
 #include <poll.h>

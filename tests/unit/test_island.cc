@@ -1,6 +1,6 @@
 // The name board, and which call sites are rewritten.
-#include "remote/fastpath/call_sites.h"
-#include "remote/fs/name_board.h"
+#include "remote/files/cache/name_board.h"
+#include "remote/forwarding/island/call_sites.h"
 #include <cstring>
 #include <doctest/doctest.h>
 #include <memory>

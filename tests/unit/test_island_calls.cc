@@ -12,11 +12,11 @@
 #include "loader/restore/restore.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/metadata/messages.h"
-#include "remote/fastpath/call_sites.h"
-#include "remote/fastpath/journal.h"
-#include "remote/fs/name_board.h"
-#include "remote/process/guest_process_memory.h"
-#include "remote/process/island_state.h"
+#include "remote/files/cache/name_board.h"
+#include "remote/forwarding/island/call_sites.h"
+#include "remote/forwarding/island/journal.h"
+#include "remote/process/records/guest_process_memory.h"
+#include "remote/process/state/island_state.h"
 #include "tests/guests/call_shapes.h"
 
 using namespace omx;

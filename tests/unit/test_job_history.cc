@@ -3,9 +3,9 @@
 
 #include <fstream>
 
-#include "supervisor/history/job_record.h"
-#include "supervisor/summary/job_account.h"
-#include "supervisor/summary/job_summary.h"
+#include "supervisor/job/history/job_account.h"
+#include "supervisor/job/history/job_record.h"
+#include "supervisor/job/summary/job_summary.h"
 #include "tests/unit/filled_message.h"
 #include "tests/unit/recording.h"
 

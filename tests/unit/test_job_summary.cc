@@ -1,6 +1,6 @@
 #include <doctest/doctest.h>
 
-#include "supervisor/summary/timeline.h"
+#include "supervisor/job/summary/timeline.h"
 
 using namespace omx;
 

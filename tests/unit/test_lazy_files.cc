@@ -1,4 +1,4 @@
-#include "remote/cache/lazy_files.h"
+#include "remote/files/contents/lazy_files.h"
 #include <doctest/doctest.h>
 #include <algorithm>
 #include <sys/socket.h>

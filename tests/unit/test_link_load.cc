@@ -2,7 +2,7 @@
 
 #include <vector>
 
-#include "supervisor/cluster/link_load.h"
+#include "supervisor/job/balancing/link_load.h"
 
 using namespace omx;
 

@@ -1,4 +1,4 @@
-#include "remote/process/mask_gates.h"
+#include "remote/process/traps/mask_gates.h"
 #include "protocol/base/masks.h"
 #include <cstring>
 #include <doctest/doctest.h>

@@ -9,7 +9,7 @@
 #include <set>
 
 #include <algorithm>
-#include "remote/mm/memory_instruction.h"
+#include "remote/files/mappings/memory_instruction.h"
 
 using namespace omx;
 using namespace omx::remote_memory;

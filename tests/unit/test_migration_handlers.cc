@@ -1,7 +1,7 @@
 #include <doctest/doctest.h>
 
 #include "protocol/migration/migration_handlers.h"
-#include "supervisor/parcel/parcel.h"
+#include "supervisor/base/slow_io/parcel.h"
 
 using namespace omx;
 

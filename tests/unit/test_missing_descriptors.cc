@@ -1,7 +1,7 @@
 #include <doctest/doctest.h>
 #include <fcntl.h>
 
-#include "supervisor/calls/missing_descriptors.h"
+#include "supervisor/process/state/missing_descriptors.h"
 
 namespace omx {
 namespace {

@@ -3,7 +3,7 @@
 #include <iterator>
 #include <sstream>
 
-#include "supervisor/mpi/mpi_variables.h"
+#include "supervisor/programs/mpi/mpi_variables.h"
 
 using namespace omx;
 

@@ -1,6 +1,6 @@
 // Names of home's files that a node answers itself: what both ends remember, and how home sees that they change.
-#include "supervisor/fs/known_names.h"
-#include "supervisor/process/file_writers.h"
+#include "supervisor/files/cache/known_names.h"
+#include "supervisor/process/open_files/file_writers.h"
 #include <cstring>
 #include <doctest/doctest.h>
 #include <fcntl.h>

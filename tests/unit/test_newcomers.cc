@@ -1,5 +1,5 @@
 // Who connects to a node is looked at before anybody takes him in; and sockets find their way into a session.
-#include "remote/daemon/newcomers.h"
+#include "remote/daemon/gate/newcomers.h"
 #include "protocol/transport/pass_socket.h"
 #include <doctest/doctest.h>
 #include <fcntl.h>

@@ -6,7 +6,7 @@
 #include <map>
 #include <set>
 
-#include "supervisor/parcel/parcel.h"
+#include "supervisor/base/slow_io/parcel.h"
 
 using namespace omx;
 

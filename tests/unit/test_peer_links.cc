@@ -4,8 +4,8 @@
 #include <thread>
 
 #include "protocol/transport/pass_socket.h"
-#include "remote/peers/dialer.h"
-#include "remote/peers/peer_links.h"
+#include "remote/links/peers/dialer.h"
+#include "remote/links/peers/peer_links.h"
 #include "tests/unit/link_pair.h"
 
 using namespace omx;

@@ -3,7 +3,7 @@
 #include <sys/socket.h>
 
 #include "protocol/security/hex.h"
-#include "remote/pieces/source_links.h"
+#include "remote/files/pieces/source_links.h"
 
 using namespace omx;
 using namespace omx::pieces;

@@ -4,7 +4,7 @@
 #include <fstream>
 
 #include "protocol/security/hex.h"
-#include "supervisor/pieces/source_directory.h"
+#include "supervisor/files/pieces/source_directory.h"
 #include "tests/unit/filled_message.h"
 #include "tests/unit/recording.h"
 

@@ -4,8 +4,8 @@
 #include <fstream>
 
 #include "policy/cluster/planner.h"
-#include "supervisor/cluster/forecasts.h"
-#include "supervisor/cluster/tasks.h"
+#include "supervisor/job/placement/forecasts.h"
+#include "supervisor/job/placement/tasks.h"
 
 using namespace omx;
 

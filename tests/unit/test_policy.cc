@@ -7,7 +7,7 @@
 #include "policy/rules/keys.h"
 #include "policy/rules/node_rules.h"
 #include "policy/rules/toml_reader.h"
-#include "remote/admin/node_config.h"
+#include "remote/daemon/admin/node_config.h"
 
 using namespace omx;
 

@@ -1,5 +1,5 @@
 #include "loader/dump/proc_view.h"
-#include "supervisor/fs/proc_texts.h"
+#include "supervisor/files/procfs/proc_texts.h"
 #include <doctest/doctest.h>
 #include <fstream>
 #include <sstream>

@@ -6,7 +6,7 @@
 #include <functional>
 #include <set>
 
-#include "supervisor/state/process_state.h"
+#include "supervisor/process/state/process_state.h"
 #include "tests/unit/violations.h"
 
 using namespace omx;

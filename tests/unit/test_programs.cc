@@ -8,7 +8,7 @@
 #include <string>
 
 #include "policy/programs.h"
-#include "supervisor/process/new_program.h"
+#include "supervisor/process/records/new_program.h"
 
 using namespace omx;
 

@@ -1,6 +1,6 @@
 #include <doctest/doctest.h>
 
-#include "supervisor/control/progress.h"
+#include "supervisor/links/control/progress.h"
 
 using namespace omx;
 using namespace std::chrono_literals;

@@ -3,11 +3,11 @@
 #include <sys/syscall.h>
 
 #include "protocol/base/kernel_abi.h"
-#include "supervisor/protection/action_changes.h"
-#include "supervisor/protection/call_classes.h"
-#include "supervisor/protection/carried_calls.h"
-#include "supervisor/protection/checkpoint_schedule.h"
-#include "supervisor/protection/retained_signals.h"
+#include "supervisor/checkpoints/effects/call_classes.h"
+#include "supervisor/checkpoints/guard/checkpoint_schedule.h"
+#include "supervisor/checkpoints/undo/action_changes.h"
+#include "supervisor/checkpoints/undo/carried_calls.h"
+#include "supervisor/checkpoints/undo/retained_signals.h"
 
 using namespace omx;
 

@@ -7,7 +7,7 @@
 #include "protocol/security/admin_request.h"
 #include "protocol/security/gossip_seal.h"
 #include "protocol/security/voucher.h"
-#include "supervisor/admin/member_change.h"
+#include "supervisor/cli/members/member_change.h"
 #include "tests/unit/filled_message.h"
 #include "tests/unit/recording.h"
 

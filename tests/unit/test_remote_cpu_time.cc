@@ -1,10 +1,10 @@
-#include "supervisor/base/remote_cpu_time.h"
+#include "supervisor/base/counters/remote_cpu_time.h"
 
 #include <doctest/doctest.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "remote/process/guest_process_memory.h"
+#include "remote/process/records/guest_process_memory.h"
 
 using namespace omx;
 

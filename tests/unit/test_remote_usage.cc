@@ -4,8 +4,8 @@
 #include <sys/wait.h>
 
 #include "loader/os/task_stat.h"
-#include "remote/process/guest_process_memory.h"
-#include "supervisor/base/remote_usage.h"
+#include "remote/process/records/guest_process_memory.h"
+#include "supervisor/base/counters/remote_usage.h"
 
 using namespace omx;
 

@@ -1,6 +1,6 @@
 #include "loader/restore/restore.h"
-#include "remote/daemon/sandbox.h"
-#include "remote/process/stub.h"
+#include "remote/daemon/main/sandbox.h"
+#include "remote/process/start/stub.h"
 #include <csignal>
 #include <doctest/doctest.h>
 #include <fcntl.h>

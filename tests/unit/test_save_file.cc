@@ -7,8 +7,8 @@
 
 #include "loader/image/image_check.h"
 #include "protocol/security/hex.h"
-#include "supervisor/savefile/save_writer.h"
-#include "supervisor/savefile/tree_plan.h"
+#include "supervisor/saving/file/save_writer.h"
+#include "supervisor/saving/file/tree_plan.h"
 #include "tests/unit/filled_message.h"
 #include "tests/unit/recording.h"
 #include "tests/unit/small_save.h"

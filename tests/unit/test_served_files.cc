@@ -11,8 +11,8 @@
 #include "loader/image/image_check.h"
 #include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"
-#include "supervisor/calls/served_pages.h"
-#include "supervisor/host/file_threads.h"
+#include "supervisor/base/slow_io/file_threads.h"
+#include "supervisor/process/parasite/served_pages.h"
 
 using namespace omx;
 

@@ -4,8 +4,8 @@
 #include <csignal>
 
 #include "loader/dump/capture.h"
-#include "supervisor/process/shared_files.h"
-#include "supervisor/process/watched_copy.h"
+#include "supervisor/process/open_files/shared_files.h"
+#include "supervisor/process/open_files/watched_copy.h"
 #include "tests/unit/link_pair.h"
 
 using namespace omx;

@@ -1,5 +1,5 @@
 // The steps are taken by the tests, so no time passes.
-#include "supervisor/session/silence_watch.h"
+#include "supervisor/links/node/silence_watch.h"
 #include "tests/unit/link_pair.h"
 
 using namespace omx;

@@ -5,8 +5,8 @@
 
 #include "loader/os/cpu_usage.h"
 #include "protocol/base/unique_fd.h"
-#include "supervisor/base/output.h"
-#include "supervisor/base/stats_file.h"
+#include "supervisor/base/counters/stats_file.h"
+#include "supervisor/base/os/output.h"
 
 using namespace omx;
 

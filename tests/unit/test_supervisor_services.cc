@@ -4,15 +4,15 @@
 #include <unistd.h>
 
 #include "protocol/wire/kill_kind.h"
-#include "supervisor/base/stats.h"
-#include "supervisor/control/migration_requests.h"
-#include "supervisor/fs/file_server.h"
-#include "supervisor/group/supervisor_group.h"
-#include "supervisor/process/kept_files.h"
-#include "supervisor/process/process_table.h"
-#include "supervisor/session/job_report.h"
-#include "supervisor/session/node_session.h"
-#include "supervisor/session/old_copies.h"
+#include "supervisor/base/counters/stats.h"
+#include "supervisor/files/contents/file_server.h"
+#include "supervisor/links/control/migration_requests.h"
+#include "supervisor/links/group/supervisor_group.h"
+#include "supervisor/links/node/job_report.h"
+#include "supervisor/links/node/node_session.h"
+#include "supervisor/links/node/old_copies.h"
+#include "supervisor/process/open_files/kept_files.h"
+#include "supervisor/process/records/process_table.h"
 #include "tests/unit/link_pair.h"
 
 using namespace omx;

@@ -1,7 +1,7 @@
 #include <doctest/doctest.h>
 
 #include "protocol/security/voucher.h"
-#include "remote/cluster/client_rights.h"
+#include "remote/daemon/cluster/client_rights.h"
 
 using namespace omx;
 

@@ -3,7 +3,7 @@
 
 #include <thread>
 
-#include "supervisor/host/task_origins.h"
+#include "supervisor/base/os/task_origins.h"
 
 using namespace omx;
 

@@ -1,7 +1,7 @@
 #include <doctest/doctest.h>
 
 #include "policy/cluster/task_queue.h"
-#include "supervisor/base/link_times.h"
+#include "supervisor/base/counters/link_times.h"
 
 using namespace omx;
 

@@ -6,9 +6,9 @@
 #include <set>
 
 #include "protocol/base/text.h"
-#include "supervisor/summary/host_labels.h"
-#include "supervisor/summary/svg_text.h"
-#include "supervisor/summary/timeline.h"
+#include "supervisor/job/summary/host_labels.h"
+#include "supervisor/job/summary/svg_text.h"
+#include "supervisor/job/summary/timeline.h"
 
 using namespace omx;
 

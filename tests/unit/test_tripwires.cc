@@ -2,8 +2,8 @@
 #include <sys/syscall.h>
 
 #include "protocol/base/kernel_abi.h"
-#include "supervisor/tripwires/announced_calls.h"
-#include "supervisor/tripwires/prologue.h"
+#include "supervisor/process/tripwires/announced_calls.h"
+#include "supervisor/process/tripwires/prologue.h"
 
 using namespace omx;
 

@@ -10,7 +10,7 @@
 #include <filesystem>
 #include <thread>
 
-#include "supervisor/protection/undo_log.h"
+#include "supervisor/checkpoints/undo/undo_log.h"
 
 using namespace omx;
 

@@ -1,7 +1,7 @@
 #include <doctest/doctest.h>
 #include <fmt/core.h>
 
-#include "supervisor/cluster/usage_sampler.h"
+#include "supervisor/job/balancing/usage_sampler.h"
 
 using namespace omx;
 

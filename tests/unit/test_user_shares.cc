@@ -1,6 +1,6 @@
 #include <doctest/doctest.h>
 
-#include "remote/limits/autogroup_shares.h"
+#include "remote/daemon/limits/autogroup_shares.h"
 
 using namespace omx;
 

@@ -3,7 +3,7 @@
 
 #include "loader/image/cpu_needs.h"
 #include "loader/image/signal_vectors.h"
-#include "remote/cluster/node_fit.h"
+#include "remote/daemon/cluster/node_fit.h"
 
 using namespace omx;
 

@@ -4,8 +4,8 @@
 #include <iterator>
 #include <sstream>
 
-#include "supervisor/wide/client_commands.h"
-#include "supervisor/wide/pinning_calls.h"
+#include "supervisor/programs/wide/client_commands.h"
+#include "supervisor/programs/wide/pinning_calls.h"
 
 using namespace omx;
 

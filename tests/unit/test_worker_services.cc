@@ -2,9 +2,9 @@
 #include <doctest/doctest.h>
 #include <sys/syscall.h>
 
-#include "remote/process/worker_setup.h"
-#include "remote/session/home_session.h"
-#include "remote/session/one_way_calls.h"
+#include "remote/links/home/home_session.h"
+#include "remote/links/home/one_way_calls.h"
+#include "remote/process/records/worker_setup.h"
 #include "tests/unit/link_pair.h"
 
 using namespace omx;

@@ -1,0 +1,114 @@
+#include "remote/checkpoints/pages/snapshots.h"
+
+#include <sched.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+
+#include "loader/os/memory_left.h"
+#include "loader/tracing/next_stop.h"
+#include "protocol/base/monotonic.h"
+#include "remote/process/records/guest_injector.h"
+#include "remote/process/records/worker_setup.h"
+
+namespace omx {
+namespace {
+
+constexpr double kShortageSeconds = 600;
+
+// Returns the child, or 0. The thread passes the filter's stop and the fork's event, and ends behind its step.
+pid_t step_through_fork(const GuestThread& t) {
+    user_regs_struct regs{};
+    if (!tracee::registers(t.tid, regs) || !tracee::set_signal_mask(t.tid, tracee::kAllButTrap)) return 0;
+    regs.rip = t.process->system_call, regs.rax = SYS_clone, regs.orig_rax = ~uint64_t{0};
+    regs.rdi = CLONE_PARENT | CLONE_FILES | SIGCHLD, regs.rsi = 0;
+    if (!tracee::set_registers(t.tid, regs)) return 0;
+    unsigned long child = 0;
+    while (auto status = tracee::request(PTRACE_SINGLESTEP, t.tid) ? take_stop(t.tid) : std::nullopt) {
+        if (tracee::event_of(*status) == PTRACE_EVENT_FORK) tracee::event_message(t.tid, child);
+        if (tracee::event_of(*status) == 0 && WSTOPSIG(*status) != SIGSTOP) break;
+    }
+    return static_cast<pid_t>(child);
+}
+
+// A fork's copy of locked memory is not locked, and its shared mappings would outlast the guest's. The daemon knows
+// by the name that this is no guest.
+bool park(HomeTid id, GuestProcess& p, std::span<const Region> regions) {
+    GuestThread child{.tid = id};
+    for (const auto& region : regions)
+        if (region.kind >= RegionKind::shared_anonymous || (region.traits & trait::locked))
+            if (make_call(child, p.system_call, SYS_munmap, {region.start, region.end - region.start}) != 0)
+                return false;
+    return make_call(child, p.system_call, SYS_prctl, {PR_SET_NAME, p.scratch, 0, kWorkersOwnCall}) == 0;
+}
+
+}  // namespace
+
+bool is_in_snapshot(const Region& region) {
+    return (region.kind == RegionKind::anonymous || region.kind == RegionKind::stack) &&
+           !(region.traits & (trait::dont_fork | trait::wipe_on_fork | trait::locked));
+}
+
+bool Snapshots::has_room_for(HomePid guest, uint64_t bytes) const {
+    auto others = std::ranges::count_if(guests_, [](const auto& each) { return each.second.value != 0; });
+    return setup_.snapshots && monotonic_seconds() >= shortage_ends_ &&
+           std::min(memory_status(guest).available, setup_.tasks.spare_bytes()) / static_cast<uint64_t>(2 + others) >
+               bytes;
+}
+
+std::optional<pid_t> Snapshots::free_id() const {
+    for (pid_t id = kFirstId; id <= kLastId; id++)
+        if ((!guests_.contains(id) || !guests_.at(id).value) && kill(id, 0) < 0 && errno == ESRCH) return id;
+    return std::nullopt;
+}
+
+std::optional<HomeTid> Snapshots::take(GuestThread& t, std::span<const Region> regions) {
+    auto& p = *t.process;
+    // An init cannot fork a sibling.
+    auto id = is_kernel_cloning_() || p.container.is_init() ? std::nullopt : free_id();
+    p.memory.through(t.tid);
+    if (!id || !p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span("stub"))) ||
+        !NewIds::of_helper(*id, p.container.here.get()).choose(setup_.ns_last_pid.get()))
+        return std::nullopt;
+    pid_t made = step_through_fork(t);
+    if (made != *id || !take_stop(HomeTid(made)) || !park(HomeTid(made), p, regions)) {
+        kill_and_reap(made ? made : *id);  // A parent that is killed in its fork reports no child.
+        return std::nullopt;
+    }
+    be_first_to_die(HomePid(made), true);
+    guests_[made] = p.pid;
+    return HomeTid(made);
+}
+
+bool Snapshots::is_alive(HomePid guest) const {
+    uint64_t mask = 0;
+    return std::ranges::any_of(guests_, [&](const auto& each) {
+        return each.second == guest && tracee::signal_mask(HomeTid(each.first), mask);
+    });
+}
+
+bool Snapshots::has_any() const {
+    return std::ranges::any_of(guests_, [](const auto& each) { return each.second.value != 0; });
+}
+
+// Freeing its memory takes long, so the event loop reaps it.
+void Snapshots::end(HomePid guest) {
+    for (auto& [id, owner] : guests_) {
+        if (owner != guest) continue;
+        if (!is_alive(guest)) shortage_ends_ = monotonic_seconds() + kShortageSeconds;
+        kill(id, SIGKILL);
+        owner = HomePid();
+    }
+}
+
+void Snapshots::vacate(pid_t id) {
+    if (guests_.erase(id)) kill_and_reap(id);
+}
+
+bool Snapshots::drop_all() {
+    bool had_any = has_any();
+    shortage_ends_ = monotonic_seconds() + kShortageSeconds;
+    while (!guests_.empty()) vacate(guests_.begin()->first);
+    return had_any;
+}
+
+}  // namespace omx

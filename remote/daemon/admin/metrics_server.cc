@@ -1,0 +1,61 @@
+#include "remote/daemon/admin/metrics_server.h"
+
+#include <sys/socket.h>
+
+#include <algorithm>
+
+#include "protocol/base/monotonic.h"
+
+namespace omx {
+
+MetricsServer::MetricsServer(Loop& loop, UniqueFd listener, std::function<std::string()> render)
+    : loop_(loop), listener_(std::move(listener)), render_(std::move(render)) {
+    loop_.watch_readable(listener_.get(), [this] { on_connection(); });
+}
+
+MetricsServer::~MetricsServer() {
+    loop_.unwatch_readable(listener_.get());
+    for (const auto& client : clients_) loop_.unwatch_readable(client.socket.get());
+}
+
+void MetricsServer::on_connection() {
+    UniqueFd socket(accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
+    if (!socket) return;
+    if (clients_.size() == kMaxClients) close(clients_.front().socket.get());
+    loop_.watch_readable(socket.get(), [this, fd = socket.get()] { on_readable(fd); });
+    clients_.push_back({std::move(socket)});
+}
+
+void MetricsServer::on_readable(int socket) {
+    auto& request = std::ranges::find(clients_, socket, [](auto& client) { return client.socket.get(); })->request;
+    std::array<char, kMaxRequestBytes> piece;
+    auto bytes = read(socket, piece.data(), piece.size() - request.size());
+    if (bytes < 0 && errno == EAGAIN) return;
+    if (bytes <= 0) return close(socket);
+    request.append(piece.data(), static_cast<size_t>(bytes));
+    if (!request.contains("\n\r\n") && !request.contains("\n\n")) return;
+    // The page is far smaller than an empty socket's buffer.
+    auto response = response_to(request);
+    send(socket, response.data(), response.size(), MSG_NOSIGNAL);
+    close(socket);
+}
+
+std::string MetricsServer::response_to(std::string_view request) {
+    bool is_known = request.starts_with("GET /metrics ") || request.starts_with("GET /metrics?");
+    if (is_known && monotonic_seconds() >= stale_from_) {
+        page_ = render_();
+        stale_from_ = monotonic_seconds() + kFreshS;
+    }
+    std::string body = is_known ? page_ : "Only GET /metrics is served.\n";
+    return fmt::format(
+        "HTTP/1.1 {}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\nContent-Length: {}\r\nConnection: "
+        "close\r\n\r\n{}",
+        is_known ? "200 OK" : "404 Not Found", body.size(), body);
+}
+
+void MetricsServer::close(int socket) {
+    loop_.unwatch_readable(socket);
+    std::erase_if(clients_, [socket](auto& client) { return client.socket.get() == socket; });
+}
+
+}  // namespace omx

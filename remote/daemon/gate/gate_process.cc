@@ -1,0 +1,101 @@
+#include "remote/daemon/gate/gate_process.h"
+
+#include <sys/prctl.h>
+#include <sys/socket.h>
+
+#include "protocol/security/hex.h"
+#include "protocol/transport/descriptor_message.h"
+#include "remote/base/node_log.h"
+#include "remote/daemon/helpers/file_helper.h"
+#include "remote/daemon/main/sandbox.h"
+
+namespace omx {
+
+Result<GateGreeting> GateProcess::start() {
+    // The timers are made now, since a flood may leave no descriptor for them.
+    if (!restart_.ring_in({}) || !retry_.ring_in({})) return fail_errno("no timer to watch the gate with");
+    OMX_TRY(launch());
+    return take_greeting();
+}
+
+Status GateProcess::launch() {
+    int ends[2];
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) return fail_errno("socketpair");
+    UniqueFd ours(ends[0]), its(ends[1]);
+    pid_t daemon = getpid(), pid = fork();
+    if (pid < 0) return fail_errno("can't start the gate");
+    if (pid == 0) {
+        prctl(PR_SET_NAME, "omxsup-gate");
+        // The daemon's stop signals stay blocked: the gate ends with the daemon, whose jobs may still need a way in.
+        if (!die_with_parent(daemon) || !keep_descriptors_only(std::array{its.get()})) _exit(1);
+        _exit(run_gate(std::move(its), gossip_key_, keys_are_served_));
+    }
+    gate_ = std::move(ours);
+    owes_reading_ = reading_.has_value();
+    send_backlog();
+    return {};
+}
+
+Result<GateGreeting> GateProcess::take_greeting() {
+    auto message = receive_message(gate_.get());
+    auto greeting = message ? from_bytes<GateGreeting>(message->data) : std::nullopt;
+    if (!greeting || !greeting->error.empty()) close();
+    if (!greeting) return fail("the gate has ended at its start");
+    if (!greeting->error.empty()) return fail(greeting->error);
+    loop_.watch_readable(gate_.get(), [this] { on_readable(); });
+    return *greeting;
+}
+
+void GateProcess::hand_over(UniqueFd socket) {
+    constexpr size_t kMaxBacklog = 64;
+    if (backlog_.size() >= kMaxBacklog) backlog_.erase(first_to_drop(backlog_));
+    auto origin = origin_of(socket.get());
+    backlog_.push_back({std::move(socket), origin});
+    send_backlog();
+}
+
+void GateProcess::go_by(const KeyReading& reading) {
+    reading_ = reading;
+    owes_reading_ = true;
+    send_backlog();
+}
+
+void GateProcess::send_backlog() {
+    if (!gate_) return backlog_.clear();
+    if (owes_reading_ && reading_) owes_reading_ = !send_long_message(gate_.get(), to_bytes(*reading_));
+    while (!owes_reading_ && !backlog_.empty() &&
+           send_message(gate_.get(), std::array{std::byte{}}, std::array{backlog_.front().socket.get()}))
+        backlog_.pop_front();
+    // A timer, because a writable socket still refuses while the user has too many descriptors in flight.
+    if ((owes_reading_ || !backlog_.empty()) && !retry_.is_set()) retry_.ring_in(std::chrono::milliseconds(5));
+}
+
+void GateProcess::restart() {
+    if (gate_) return;
+    if (!keys_are_served_) return on_restarted(start());
+    // A new gate reads the key, so its greeting waits for the server.
+    if (auto launched = launch(); !launched) return on_restarted(std::unexpected(launched.error()));
+    loop_.watch_readable(gate_.get(), [this] { on_restarted(take_greeting()); });
+}
+
+void GateProcess::on_restarted(const Result<GateGreeting>& started) {
+    if (!started) node_log(started.error().what), restart_.ring_in(std::chrono::seconds(10));
+}
+
+void GateProcess::on_readable() {
+    auto message = receive_message(gate_.get());
+    // The pause keeps a stranger who could crash the gate from making the daemon fork at will.
+    if (!message) return restart_.ring_in(std::chrono::seconds(1)), close();
+    auto owner = from_bytes<JobOwner>(message->data);
+    // The gate may have admitted it while the reading was on its way.
+    if (owner && reading_ && is_revoked(reading_->revocations, owner->member)) return;
+    if (owner && message->descriptors.size() == 2)
+        on_member_({*owner, std::move(message->descriptors[0]), std::move(message->descriptors[1])});
+}
+
+void GateProcess::close() {
+    if (gate_) loop_.unwatch_readable(gate_.get());
+    gate_.reset();
+}
+
+}  // namespace omx

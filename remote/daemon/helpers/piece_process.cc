@@ -1,0 +1,61 @@
+#include "remote/daemon/helpers/piece_process.h"
+
+#include <sys/prctl.h>
+
+#include "protocol/base/descriptor_limit.h"
+#include "protocol/security/hex.h"
+#include "protocol/transport/descriptor_message.h"
+#include "protocol/transport/hang_up.h"
+#include "protocol/transport/pass_socket.h"
+#include "remote/daemon/main/sandbox.h"
+#include "remote/files/contents/file_cache.h"
+
+namespace omx {
+
+void PieceProcess::start() {
+    stop();
+    auto workers = cache_socketpair(), doors = cache_socketpair();
+    if (!workers || !doors) return;
+    PieceServerSetup setup{workers->second.get(), doors->second.get(), options_.piece_bytes, Features::all()};
+    if (std::ranges::count(options_.without, "peer-links")) setup.features.remove(Feature::peer_links);
+    if (std::ranges::count(options_.without, "compression")) setup.features.remove(Feature::compression);
+    const pid_t daemon = getpid(), pid = fork();
+    if (pid < 0) return;
+    if (pid == 0) {
+        prctl(PR_SET_NAME, "omxsup-pieces");
+        setsid();  // Readers must not stop with a ^Z at the daemon's terminal.
+        if (!die_with_parent(daemon) || !keep_descriptors_only(std::array{setup.workers, setup.side_door})) _exit(1);
+        raise_limit_of_files();
+        _exit(chdir("/") == 0 ? run_piece_server(setup) : 1);
+    }
+    workers_ = std::move(workers->first);
+    side_door_ = std::move(doors->first);
+    limit_bytes_ = setup.limit_bytes;
+    loop_.watch_readable(side_door_.get(), [this] { on_dial_request_(side_door_.get()); });
+}
+
+void PieceProcess::add_worker(const PieceClient& client, UniqueFd socket) {
+    if (!workers_ || has_hung_up(workers_.get())) start();
+    has_tickets_ |= client.has_keys;
+    std::ignore = send_message(workers_.get(), to_bytes(client), std::array{socket.get()});
+}
+
+void PieceProcess::add_peer(UniqueFd socket, uint64_t ticket) {
+    if (side_door_) std::ignore = pass_socket(side_door_.get(), socket.get(), ticket, Joins::peer_in);
+}
+
+void PieceProcess::stop() {
+    if (side_door_) loop_.unwatch_readable(side_door_.get());
+    side_door_.reset();
+    workers_.reset();
+}
+
+void PieceProcess::void_tickets() {
+    if (std::exchange(has_tickets_, false)) start();
+}
+
+void PieceProcess::reconfigure() {
+    if (options_.piece_bytes != limit_bytes_) start();
+}
+
+}  // namespace omx

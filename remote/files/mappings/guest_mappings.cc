@@ -1,0 +1,67 @@
+// mmap of home's files. The guest's descriptor table here is empty but for these: the content of a file stands at the
+// number that the file has at home, for the moment in which the kernel makes the mapping.
+#include "remote/files/mappings/guest_mappings.h"
+
+#include <sys/mman.h>
+#include <sys/syscall.h>
+
+#include "remote/base/debug.h"
+#include "remote/files/delegation/delegations.h"
+#include "remote/forwarding/syscalls/syscall_forwarder.h"
+#include "remote/lifecycle/restorer.h"
+#include "remote/links/home/home_session.h"
+#include "remote/process/records/worker_setup.h"
+
+namespace omx {
+
+// Home has tried the mapping, so its errors are the kernel's. On success it names the file, or nothing: zeroes. A shared
+// file that is no file's is /dev/zero: new memory.
+void GuestMappings::finish_mmap(Thread& t, const GuestCall& call, const Reply& reply) {
+    if (reply.head.result < 0) {
+        forwarder_.call_over(t);
+        t.process->listener->answer(call.notification, reply.head.result);
+        return;
+    }
+    if (reply.attachment.empty()) {
+        auto zeroes = sealed_zeroes(call.args[5] + call.args[1]);
+        if (!zeroes) return install_and_proceed(t.tid, call, std::unexpected(zeroes.error()));
+        return install_and_proceed(t.tid, call, std::make_shared<const UniqueFd>(std::move(*zeroes)));
+    }
+    Reader r(reply.attachment);
+    auto key = FileKey::read(r);
+    if (r.ok() && r.left()) {
+        auto grant = SharedGrant::read(r);
+        if (r.finished() && key.device == 0)
+            return install_and_proceed(t.tid, call, shared_memory(call.args[1], grant.writable));
+        if (r.finished()) return map_shared(t, call, key, grant);
+    }
+    if (!r.finished()) return session_.link_ended({"home's answer to mmap makes no sense", EPROTO});
+    if (auto file = delegations_.file_to_map(*t.process, static_cast<int>(call.args[4]), key))
+        return contents_.not_wanted(key), install_and_proceed(t.tid, call, file);
+    if (to_be_mapped_lazily(*t.process, call.args, key)) return map_lazily(t, call, key);
+    // Other guests' calls go on while the content comes. The thread may have died when it is here.
+    contents_.want(key, [this, tid = t.tid, call](Result<SharedFd> content) {
+        install_and_proceed(tid, call, std::move(content));
+    });
+}
+
+void GuestMappings::install_and_proceed(HomeTid tid, const GuestCall& call, Result<SharedFd> content) {
+    auto t = guests_.thread(tid);
+    if (!t || !t->call.awaits(call.id) || t->process->killed) return;
+    forwarder_.call_over(*t);
+    auto& p = *t->process;
+    if (!content) return forwarder_.go_home_for(*t, call.notification, call.nr, call.args, content.error().what);
+    if (p.folds_cpus && (call.args[2] & PROT_EXEC) && setup_.numbering->needs_real_numbers((*content)->get(), call.args[5], call.args[1]))
+        return forwarder_.go_home_for(*t, call.notification, call.nr, call.args, kNeedsRealCpuNumbers);
+    auto number = static_cast<int>(call.args[4]);
+    auto installed = p.listener->install(call.notification, (*content)->get(), number);
+    if (!installed) {
+        if (installed.error().code == ENOENT) return;                       // it has died
+        return forwarder_.go_home_for(*t, call.notification, call.nr, call.args,
+                           fmt::format("{} (the node's limit of open files is too low?)", installed.error().what));
+    }
+    p.installed->insert(number);
+    p.listener->proceed(call.notification);
+}
+
+}  // namespace omx

@@ -1,0 +1,47 @@
+// Decides when a guest's call site is rewritten (docs/internals/island.md). It owns the island's code and the
+// pages that all islands read. It may call the services and the other core components.
+#pragma once
+#include "remote/process/records/guest.h"
+
+namespace omx {
+
+class GuestRegistry;
+class MetadataCache;
+class OneWayCalls;
+class SignalMasks;
+struct WorkerSetup;
+
+class FastPath {
+public:
+    using Thread = GuestThread;
+    using Process = GuestProcess;
+
+    FastPath(const WorkerSetup& setup, Link& link, Guests& guests, OneWayCalls& one_way, MetadataCache& metadata,
+             SignalMasks& masks)
+        : setup_(setup), link_(link), guests_(guests), one_way_(one_way), metadata_(metadata), masks_(masks) {}
+
+    void join(GuestRegistry&);
+    Status prepare();
+    // The thread is about to get the answer to a call that its island could have made.
+    void heat_site(Thread&);
+    void on_stop(Thread&);
+    void on_ping(const Frame&);
+    // Negative if guests get no island.
+    [[nodiscard]] int island_code() const { return island_code_.get(); }
+    [[nodiscard]] int island_news() const { return island_news_.get(); }
+
+private:
+    bool is_about_to_stop(const Process&);
+
+    const WorkerSetup& setup_;
+    Link& link_;
+    Guests& guests_;
+    OneWayCalls& one_way_;
+    MetadataCache& metadata_;
+    SignalMasks& masks_;
+
+    UniqueFd island_code_, island_news_;  // Every guest maps these.
+    omx_news* news_ = nullptr;            // The worker's mapping of island_news_.
+};
+
+}  // namespace omx

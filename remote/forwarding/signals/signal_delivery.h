@@ -1,0 +1,112 @@
+// Delivers home's signals to guests, and interrupts and restarts their calls. It owns what home has sent for a process
+// that is still being created. It may call the services and the other core components.
+#pragma once
+#include <vector>
+
+#include "remote/process/records/guest.h"
+
+namespace omx {
+
+class RemoteAccesses;
+class Delegations;
+class CloneQueue;
+class FastPath;
+class GuestInjector;
+class GuestMappings;
+class HomeSession;
+class MigrationDestination;
+class MigrationSource;
+class OneWayCalls;
+class Restorer;
+class SignalMasks;
+class SyscallForwarder;
+struct WorkerSetup;
+
+// `told_before`: it merged with a signal that was delivered earlier.
+enum class SignalSource { other, home, told_before };
+
+class SignalDelivery {
+public:
+    using Thread = GuestThread;
+    using Process = GuestProcess;
+
+    SignalDelivery(const WorkerSetup& setup, Link& link, Guests& guests, GuestInjector& injector, HomeSession& session,
+                   OneWayCalls& one_way, Delegations& delegations, GuestMappings& mappings,
+                   RemoteAccesses& remote_accesses, FastPath& fast_path, SyscallForwarder& forwarder,
+                   SignalMasks& masks, CloneQueue& clones, Restorer& restorer, MigrationSource& source,
+                   MigrationDestination& destination)
+        : setup_(setup),
+          link_(link),
+          guests_(guests),
+          injector_(injector),
+          session_(session),
+          one_way_(one_way),
+          delegations_(delegations),
+          mappings_(mappings),
+          remote_accesses_(remote_accesses),
+          fast_path_(fast_path),
+          forwarder_(forwarder),
+          masks_(masks),
+          clones_(clones),
+          restorer_(restorer),
+          source_(source),
+          destination_(destination) {}
+
+    void wait_again(Thread&);
+    void on_signal(const SignalFrame&);
+    void take_over_signals(Process&, HomeTid ended);
+    void on_kill(const KillFrame&);
+    void on_freeze(const FreezeFrame&);
+    void update_freeze(Process&);
+    void on_scheduling(const SchedulingFrame&);
+    void on_delivery(Thread&, int signal);
+    void resume_after_fault(Thread&, int signal, const user_regs_struct&);
+    void on_handler_entered(Thread&, int signal);
+    void on_sigreturn(Thread&);
+    void finish_sigreturn(Thread&);
+    void on_interrupted(Thread&);
+    void catch_up(Process&);
+    void keep_until_born(const ComeFrame& frame) { early_comes_.push_back(frame); }
+
+private:
+    bool answers_cpuid(Thread&, user_regs_struct);
+    bool needs_homes_cpu(Thread&, int signal, const siginfo_t&);
+    HomeTid who_takes(const Process&, HomeTid at_home, int signal);
+    void let_others_take(const Process&, int signal);
+    HomeTid who_is_timed(Process&, int signal);
+
+    const WorkerSetup& setup_;
+    Link& link_;
+    Guests& guests_;
+    GuestInjector& injector_;
+    HomeSession& session_;
+    OneWayCalls& one_way_;
+    Delegations& delegations_;
+    GuestMappings& mappings_;
+    RemoteAccesses& remote_accesses_;
+    FastPath& fast_path_;
+    SyscallForwarder& forwarder_;
+    SignalMasks& masks_;
+    CloneQueue& clones_;
+    Restorer& restorer_;
+    MigrationSource& source_;
+    MigrationDestination& destination_;
+
+    // Home's frames for a process that is still being created here.
+    std::vector<SignalFrame> early_signals_;
+    std::vector<HomePid> early_kills_;
+    std::vector<FreezeFrame> early_freezes_;
+    std::vector<ComeFrame> early_comes_;
+    std::vector<SchedulingFrame> early_scheduling_;
+};
+
+SignalSource real_siginfo(GuestProcess&, HomeTid wanted, siginfo_t&);
+bool begin_again_what_never_began(GuestThread&, user_regs_struct&, const siginfo_t& met);
+void interrupt_call(GuestThread&, const GuestCall&, int restart_class);
+void note_made_again(GuestThread&, bool had_begun);
+int restart_of_not_begun(GuestThread&, uint32_t nr, const CallArgs&);
+bool signal_comes_first(GuestThread&, const GuestCall&);
+void put_in_time_left(GuestThread&, uint32_t nr, CallArgs&);
+void become_what_was_masked(const GuestThread&, user_regs_struct&);
+
+}  // namespace omx

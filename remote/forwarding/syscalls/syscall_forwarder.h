@@ -1,0 +1,123 @@
+// Takes a guest's trapped call, decides where it runs, sends it home and applies the reply. It owns the counts of calls
+// in flight. It may call the services and the other core components.
+#pragma once
+#include "protocol/event/spin.h"
+#include "remote/forwarding/syscalls/busy_polls.h"
+#include "remote/process/records/guest.h"
+
+namespace omx {
+
+class Delegations;
+class CloneQueue;
+class DescriptorCalls;
+class FileCalls;
+class GuestInjector;
+class GuestMappings;
+class GuestRegistry;
+class GuestStops;
+class HomeSession;
+class Journals;
+class MigrationSource;
+class OneWayCalls;
+class ProgramStates;
+class Restorer;
+class SignalMasks;
+class Timekeeper;
+struct WorkerSetup;
+
+class SyscallForwarder {
+public:
+    using Thread = GuestThread;
+    using Process = GuestProcess;
+
+    SyscallForwarder(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Contents& contents,
+                     Spinner& spinner, GuestInjector& injector, HomeSession& session, OneWayCalls& one_way,
+                     Delegations& delegations, Timekeeper& timekeeper, Journals& journals, FileCalls& files,
+                     GuestMappings& mappings, DescriptorCalls& descriptors, ProgramStates& programs, SignalMasks& masks,
+                     CloneQueue& clones, Restorer& restorer, GuestStops& stops, MigrationSource& source)
+        : setup_(setup),
+          loop_(loop),
+          link_(link),
+          guests_(guests),
+          contents_(contents),
+          spinner_(spinner),
+          injector_(injector),
+          session_(session),
+          one_way_(one_way),
+          delegations_(delegations),
+          timekeeper_(timekeeper),
+          journals_(journals),
+          files_(files),
+          mappings_(mappings),
+          descriptors_(descriptors),
+          programs_(programs),
+          masks_(masks),
+          clones_(clones),
+          restorer_(restorer),
+          stops_(stops),
+          source_(source) {}
+
+    void join(GuestRegistry&);
+    void on_listener(Listener&);
+    void on_call(Listener&, const seccomp_notif&);
+    void call_over(Thread&);
+    bool forward(Thread&, uint64_t notification, uint32_t nr, const CallArgs&, bool both = false);
+    bool begins_long_transfer(Thread&, const GuestCall&);
+    void transfer_piece(Thread&, uint64_t notification);
+    void on_reply(uint64_t id, View body);
+    void lose(Process&, uint32_t nr, const CallArgs&, std::string_view why);
+    void go_home_for(Thread&, uint64_t notification, uint32_t nr, const CallArgs&, std::string_view why);
+    uint64_t new_call_id(HomeTid);
+    void after_call(Thread&, const GuestCall&, int64_t result);
+    // False if that call is over, or known to be long already.
+    bool note_last_call_is_long();
+    void note_call_sent(HomeTid caller) { calls_on_the_way_++, last_caller_ = caller; }
+    bool awaits_replies() const { return calls_on_the_way_ > 0; }
+    bool awaits_one_short_reply() const { return calls_on_the_way_ - long_calls_ == 1; }
+
+private:
+    void note_long_calls();
+    void begin_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
+    void begin_cpu_number_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
+    void begin_ethtool_call(Thread&, GuestCall);
+    void begin_life_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
+    bool begins_shorter_write(Thread&, const GuestCall&);
+    void go_on_transferring(Thread&, const GuestCall& answered, const ReplyHead&);
+    void finish_call(Thread&, const GuestCall&, const Reply&);
+    void come_home(Thread&, const GuestCall&, View reason);
+    bool answered_here(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
+    Process* guest_of(const Process& caller, uint64_t number);
+    void begin_memory_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&, std::string_view why);
+    void finish_memory_copy(Thread&, const GuestCall&);
+
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    Contents& contents_;
+    Spinner& spinner_;
+    GuestInjector& injector_;
+    HomeSession& session_;
+    OneWayCalls& one_way_;
+    Delegations& delegations_;
+    Timekeeper& timekeeper_;
+    Journals& journals_;
+    FileCalls& files_;
+    GuestMappings& mappings_;
+    DescriptorCalls& descriptors_;
+    ProgramStates& programs_;
+    SignalMasks& masks_;
+    CloneQueue& clones_;
+    Restorer& restorer_;
+    GuestStops& stops_;
+    MigrationSource& source_;
+
+    BusyPolls busy_polls_{guests_};
+    uint64_t last_call_ = 0;
+    uint64_t calls_on_the_way_ = 0, long_calls_ = 0;  // Long calls count in both.
+    std::chrono::steady_clock::time_point long_calls_noted_{};
+    HomeTid last_caller_;
+    Bytes scratch_;
+};
+
+}  // namespace omx

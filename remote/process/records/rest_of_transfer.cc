@@ -1,0 +1,111 @@
+#include "remote/process/records/rest_of_transfer.h"
+
+#include <sys/socket.h>
+#include <sys/syscall.h>
+
+#include <bit>
+
+#include "loader/image/thread_state.h"
+#include "loader/vdso/rest_call.h"
+#include "protocol/syscalls/marshal.h"
+#include "remote/process/records/guest.h"
+#include "remote/process/records/guest_injector.h"
+
+namespace omx {
+namespace {
+
+bool has_flags_for_all(uint64_t flags, uint64_t needed) {
+    return (flags & (needed | MSG_OOB | MSG_PEEK | MSG_DONTWAIT)) == needed;
+}
+
+// The kernel would have gone on. Where a descriptor does not block, the rest ends with the count so far.
+bool wants_all(const user_regs_struct& regs) {
+    switch (regs.orig_rax) {
+        case SYS_write:
+        case SYS_writev:
+            return true;
+        case SYS_pwritev2:
+            return regs.r10 == ~uint64_t{0};
+        case SYS_sendto:
+            return has_flags_for_all(regs.r10, 0);
+        case SYS_recvfrom:
+            return has_flags_for_all(regs.r10, MSG_WAITALL);
+        case SYS_sendmsg:
+            return has_flags_for_all(regs.rdx, 0);
+        case SYS_recvmsg:
+            return has_flags_for_all(regs.rdx, MSG_WAITALL);
+        default:
+            return false;
+    }
+}
+
+// Empty for a call with one buffer.
+std::vector<iovec> iovecs_of(const user_regs_struct& regs, ProcessMemory& memory) {
+    auto args = call_arguments(regs);
+    if (regs.orig_rax == SYS_write || regs.orig_rax == SYS_sendto || regs.orig_rax == SYS_recvfrom) return {};
+    if (regs.orig_rax == SYS_sendmsg || regs.orig_rax == SYS_recvmsg) {
+        msghdr message{};
+        read_object(memory, regs.rsi, message);
+        args[1] = std::bit_cast<uint64_t>(message.msg_iov);
+        args[2] = message.msg_iovlen;
+    }
+    std::vector<iovec> pieces;
+    for (auto [at, bytes] : LongTransfer::buffers_of(args, true, memory))
+        pieces.push_back({std::bit_cast<void*>(at), bytes});
+    return pieces;
+}
+
+}  // namespace
+
+bool is_long_with_control_data(GuestThread& t, uint32_t nr, const CallArgs& args) {
+    if (nr != SYS_sendmsg && (nr != SYS_recvmsg || !(args[2] & MSG_WAITALL))) return false;
+    auto& memory = t.process->memory;
+    memory.through(t.tid);
+    msghdr message{};
+    if (!read_object(memory, args[1], message) || message.msg_controllen == 0) return false;
+    uint64_t all = 0;
+    for (auto [at, bytes] :
+         LongTransfer::buffers_of({0, std::bit_cast<uint64_t>(message.msg_iov), message.msg_iovlen}, true, memory))
+        all += std::min(bytes, kMaxPayload);
+    return fills_frame(static_cast<int64_t>(std::min(all, kMaxPayload)));
+}
+
+void RestOfTransfer::on_result(GuestThread& t, uint32_t nr, int64_t result) {
+    if (!fills_frame(result)) return;
+    call_ = nr;
+    interrupt(t);
+}
+
+void RestOfTransfer::on_stop(GuestThread& t) {
+    auto nr = std::exchange(call_, std::nullopt);
+    user_regs_struct regs{};
+    if (!nr || !tracee::registers(t.tid, regs)) return;
+    enter_rest(t, *nr, regs);
+    tracee::set_registers(t.tid, regs);
+}
+
+// A rest that has a rest reuses the frame, because a goroutine's stack has little room to spare.
+void enter_rest(GuestThread& t, uint32_t nr, user_regs_struct& regs) {
+    constexpr uint64_t kLongestTransfer = 0x7ffff000;  // The kernel's MAX_RW_COUNT.
+    if (!fills_frame(static_cast<int64_t>(regs.rax))) return;
+    auto& p = *t.process;
+    p.memory.through(t.tid);
+    LongWrite transfer{.regs = pop_rest_frame(regs, p.vdsos.ours.start, p.memory)};
+    transfer.regs.orig_rax = nr;
+    // The island stays on this node, so the frame must not lead into it.
+    transfer.regs.rip = place_in_program(transfer.regs.rip, p.island.sites).value_or(transfer.regs.rip);
+    if (!wants_all(transfer.regs)) return;
+    transfer.done = transfer.regs.rax;
+    transfer.pieces = iovecs_of(transfer.regs, p.memory);
+    transfer.total = transfer.pieces.empty() ? transfer.regs.rdx : 0;
+    for (const auto& piece : transfer.pieces) transfer.total += piece.iov_len;
+    if (transfer.done >= std::min(transfer.total, kLongestTransfer)) return;
+    if (auto rest = push_rest_frame(transfer, p.vdsos.ours.start, p.memory)) {
+        regs = *rest;
+        return;
+    }
+    if (!p.lost) p.lost.emplace("its stack has no room for the rest of a long transfer", std::string(call_name(nr)));
+    kill_guest(p);
+}
+
+}  // namespace omx

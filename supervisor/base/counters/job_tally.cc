@@ -1,0 +1,77 @@
+#include "supervisor/base/counters/job_tally.h"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <ctime>
+#include <utility>
+
+#include "loader/os/process_locks.h"
+#include "loader/os/task_stat.h"
+
+namespace omx {
+
+std::optional<KnownProcess> KnownProcess::of(HomePid pid) {
+    constexpr int kThreadsField = 20;
+    auto text = read_unless_locked(HomeTid(pid.value), "stat");
+    auto name_end = text.rfind(") ");
+    if (name_end == std::string::npos) return std::nullopt;
+    TaskStat stat(text);
+    // A main thread that has exited before the others is a zombie too.
+    if (std::string_view("ZX").contains(text[name_end + 2]) && stat[kThreadsField] <= 1) return std::nullopt;
+    return KnownProcess{pid, stat[TaskStat::began]};
+}
+
+uint64_t ticks_since_boot() {
+    timespec now{};
+    clock_gettime(CLOCK_BOOTTIME, &now);
+    auto per_second = sysconf(_SC_CLK_TCK);
+    return static_cast<uint64_t>(now.tv_sec * per_second + now.tv_nsec * per_second / 1'000'000'000);
+}
+
+uint64_t KnownProcess::age_ms() const {
+    return (std::max(ticks_since_boot(), started) - started) * 1000 / static_cast<uint64_t>(sysconf(_SC_CLK_TCK));
+}
+
+bool JobTally::add(const JobEvent& event) {
+    using enum JobEvent::Kind;
+    switch (event.kind) {
+        case command_ended:
+            // A later process of the job may get the command's pid.
+            if (std::exchange(has_status_, true)) return false;
+            return status_ = static_cast<int32_t>(event.value), true;
+        case peak_memory:
+            return std::exchange(peak_kib_, std::max(peak_kib_, event.value)) < event.value;
+        case recovered:
+            return recovered_++, true;
+        case lost:
+            return lost_++, true;
+        case cancelled:
+            return !std::exchange(is_cancelled_, true);
+        case killed:
+            is_cancelled_ = true;
+            return !std::exchange(is_killed_, true);
+        case saved:
+            is_killed_ = true;
+            return !std::exchange(is_saved_, true);
+        case untraced:
+            is_partial_ = true;
+            return remember(untraced_, event.process);
+        case detached:
+            return remember(detached_, event.process);
+    }
+    return false;
+}
+
+bool JobTally::remember(std::vector<KnownProcess>& list, const KnownProcess& process) {
+    constexpr size_t kLeastSweep = 64;
+    if (std::ranges::count(list, process)) return false;
+    if (untraced_.size() + detached_.size() >= std::max(next_sweep_, kLeastSweep)) {
+        for (auto* each : {&untraced_, &detached_}) std::erase_if(*each, [](auto& old) { return !old.is_alive(); });
+        next_sweep_ = 2 * (untraced_.size() + detached_.size());
+    }
+    if (list.size() < kMaxProcesses) list.push_back(process);
+    return true;
+}
+
+}  // namespace omx

@@ -1,0 +1,119 @@
+#include "supervisor/base/counters/remote_usage.h"
+
+#include <sys/syscall.h>
+#include <sys/times.h>
+#include <sys/wait.h>
+
+#include <algorithm>
+
+#include "remote/base/cpu_time.h"
+
+namespace omx {
+namespace {
+
+uint64_t clock_ticks(uint64_t us) { return us * static_cast<uint64_t>(sysconf(_SC_CLK_TCK)) / 1'000'000; }
+
+template <class Struct>
+std::optional<Struct> read_answer(GuestMemory& memory, uint64_t address) {
+    Struct value{};
+    auto bytes = std::as_writable_bytes(std::span(&value, 1));
+    return address && memory.read(GuestAddr(address), bytes) == bytes.size() ? std::optional(value) : std::nullopt;
+}
+
+void add_to_rusage(GuestMemory& memory, uint64_t address, const NodeUsage& used) {
+    auto usage = used.is_empty() ? std::nullopt : read_answer<rusage>(memory, address);
+    if (!usage) return;
+    add_to(*usage, {used.user_us, used.system_us, static_cast<int64_t>(used.peak_kib)});
+    memory.write(GuestAddr(address), std::as_bytes(std::span(&*usage, 1)));
+}
+
+// `at` is in front of the number, and behind it afterwards.
+void change_number(std::string& text, size_t& at, const std::function<std::string(uint64_t)>& change) {
+    char* end = nullptr;
+    auto replacement = change(std::strtoull(&text[at], &end, 10));
+    text.replace(at, static_cast<size_t>(end - &text[at]), replacement);
+    at += replacement.size();
+}
+
+}  // namespace
+
+void NodeUsage::add(const NodeUsage& other) {
+    user_us += other.user_us, system_us += other.system_us;
+    peak_kib = std::max(peak_kib, other.peak_kib);
+}
+
+bool reads_usage(uint64_t nr) { return nr == SYS_wait4 || nr == SYS_waitid || nr == SYS_getrusage || nr == SYS_times; }
+
+bool is_reaped(HomePid pid) { return kill(pid.value, 0) < 0 && errno == ESRCH; }
+
+void RemoteUsage::add_child(HomePid pid, pid_t seen_id, const NodeUsage& used, const IsGone& is_gone) {
+    // An entry of this id belongs to an earlier process, which has been waited for unseen.
+    bool is_reused = std::ranges::count(unwaited_, pid, &Child::pid) > 0 ||
+                     std::ranges::count(unwaited_, seen_id, &Child::seen_id) > 0;
+    if (is_reused || unwaited_.size() >= next_sweep_) {
+        children([&](HomePid each) { return each == pid || is_gone(each); });
+        next_sweep_ = 2 * unwaited_.size() + 8;
+    }
+    unwaited_.push_back({pid, seen_id, used});
+}
+
+std::vector<HomePid> RemoteUsage::unwaited_children() const {
+    std::vector<HomePid> pids(unwaited_.size());
+    std::ranges::transform(unwaited_, pids.begin(), &Child::pid);
+    return pids;
+}
+
+const NodeUsage& RemoteUsage::children(const IsGone& is_gone) {
+    std::erase_if(unwaited_, [&](const Child& child) { return is_gone(child.pid) && (waited_.add(child.used), true); });
+    return waited_;
+}
+
+void RemoteUsage::add_child_to_answer(pid_t seen_id, uint64_t address, bool is_reaped, GuestMemory& memory) {
+    auto child = std::ranges::find(unwaited_, seen_id, &Child::seen_id);
+    if (child == unwaited_.end()) return;
+    add_to_rusage(memory, address, child->used);
+    if (!is_reaped) return;
+    waited_.add(child->used);
+    unwaited_.erase(child);
+}
+
+void RemoteUsage::add_to_answer(uint64_t nr, const CallArgs& args, int64_t result, GuestMemory& memory,
+                                const IsGone& is_gone) {
+    struct WaitInfo {
+        int32_t signal, error, code, padding, pid;
+    };
+    if (nr == SYS_wait4) {
+        auto status = read_answer<int>(memory, args[1]).value_or(0);
+        if (WIFEXITED(status) || WIFSIGNALED(status))
+            add_child_to_answer(static_cast<pid_t>(result), args[3], true, memory);
+    } else if (nr == SYS_waitid) {
+        auto info = read_answer<WaitInfo>(memory, args[2]).value_or(WaitInfo());
+        if (info.code == CLD_EXITED || info.code == CLD_KILLED || info.code == CLD_DUMPED)
+            add_child_to_answer(info.pid, args[4], !(args[3] & WNOWAIT), memory);
+    } else if (nr == SYS_getrusage) {
+        bool is_of_children = static_cast<int32_t>(args[0]) == RUSAGE_CHILDREN;
+        add_to_rusage(memory, args[1], is_of_children ? children(is_gone) : NodeUsage{.peak_kib = peak_kib_});
+    } else if (auto times = nr == SYS_times ? read_answer<tms>(memory, args[0]) : std::nullopt) {
+        const auto& used = children(is_gone);
+        times->tms_cutime += static_cast<clock_t>(clock_ticks(used.user_us));
+        times->tms_cstime += static_cast<clock_t>(clock_ticks(used.system_us));
+        memory.write(GuestAddr(args[0]), std::as_bytes(std::span(&*times, 1)));
+    }
+}
+
+std::string with_remote_usage(ProcFile file, std::string text, const NodeUsage& own, const NodeUsage& children) {
+    constexpr std::string_view kPeak = "\nVmHWM:\t";
+    constexpr int kFieldsBeforeTimes = 11;  // Behind the name.
+    if (auto at = file == ProcFile::status ? text.find(kPeak) : std::string::npos; at != std::string::npos) {
+        at += kPeak.size();
+        change_number(text, at, [&](uint64_t kib) { return fmt::format("{:>8}", std::max(kib, own.peak_kib)); });
+    }
+    auto at = file == ProcFile::stat ? text.rfind(')') : std::string::npos;
+    for (int spaces = 0; spaces <= kFieldsBeforeTimes && at != std::string::npos; spaces++) at = text.find(' ', at + 1);
+    for (auto us : {own.user_us, own.system_us, children.user_us, children.system_us})
+        if (at < text.size())
+            change_number(text, ++at, [us](uint64_t ticks) { return std::to_string(ticks + clock_ticks(us)); });
+    return text;
+}
+
+}  // namespace omx

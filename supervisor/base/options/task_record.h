@@ -1,0 +1,35 @@
+// What is known of a balanced process for the placement of tasks (supervisor/job/placement/tasks.h).
+#pragma once
+#include "protocol/cluster/daemon_messages.h"
+
+namespace omx {
+
+// A task is the life of a process from its fork or its last exec.
+struct TaskRecord {
+    std::string key;  // Tasks with the same key are expected to be alike.
+    HomePid parent;
+    HomePid enclosing;         // Its nearest ancestor that has passed the queue.
+    bool is_queued = false;    // It has passed the queue itself.
+    bool is_fork = true;       // It has executed no program.
+    bool has_forked = false;   // It probably waits for its children.
+    bool is_parallel = false;  // It has had several children at once.
+    bool has_ended_children = false;
+    uint32_t children = 0;
+    double began = 0;
+    std::optional<float> demand;  // Its runnable threads, once they have been measured.
+    float cpu_before_s = 0;       // Of its earlier programs and their descendants.
+    ProgramRun descendants;       // Those that have ended.
+    OMX_FIELDS(key, parent, enclosing, is_queued, is_fork, has_forked, is_parallel, has_ended_children, children, began,
+               demand, cpu_before_s, descendants)
+};
+
+struct TaskEnded {
+    std::string key;
+    HomePid parent;
+    ProgramRun run;                     // With its descendants.
+    std::optional<ProgramRun> process;  // What its parent inherits. Empty: the process goes on with another program.
+    HomePid queued;                     // Its pid, if it has passed the queue and has exited.
+    OMX_FIELDS(key, parent, run, process, queued)
+};
+
+}  // namespace omx

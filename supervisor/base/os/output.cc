@@ -1,0 +1,54 @@
+#include "supervisor/base/os/output.h"
+
+#include <fcntl.h>
+#include <poll.h>
+
+#include <cstdio>
+#include <system_error>
+
+#include "protocol/base/stderr.h"
+#include "protocol/base/unique_fd.h"
+#include "supervisor/base/options/run_options.h"
+
+namespace omx {
+
+Status write_text(int fd, std::string_view text, std::string_view failure) {
+    while (!text.empty()) {
+        auto written = write(fd, text.data(), text.size());
+        pollfd room{fd, POLLOUT, 0};
+        if (written >= 0)
+            text.remove_prefix(static_cast<size_t>(written));
+        else if (errno == EAGAIN)  // The program may have made a shared standard error non-blocking.
+            poll(&room, 1, -1);
+        else if (errno != EINTR)
+            return fail_errno(failure);
+    }
+    return {};
+}
+
+void redirect_to_null(int fd) {
+    UniqueFd null(open("/dev/null", O_WRONLY | O_CLOEXEC));
+    if (null) dup3(null.get(), fd, O_CLOEXEC);
+}
+
+int exit_status_after(const Error& error) {
+    print_to_stderr("omxsup: {}\n", printable(error.what));
+    return kExitOurFailure;
+}
+
+int with_checked_stdout(const std::function<int()>& command) {
+    int status = 0, error = 0;
+    try {
+        status = command();
+    } catch (const std::system_error& failure) {  // This is how fmt::print reports a failed write.
+        if (!std::ferror(stdout)) throw;
+        error = failure.code().value();
+    }
+    if (std::fflush(stdout) != 0) error = errno;
+    if (!std::ferror(stdout)) return status;
+    print_to_stderr("omxsup: can't write to standard output{}{}\n", error ? ": " : "",
+                    error ? std::strerror(error) : "");
+    return kExitOurFailure;
+}
+
+}  // namespace omx

@@ -1,0 +1,131 @@
+// When one guest's next checkpoint is due, and how long it may take. Times are seconds. It does no I/O.
+#pragma once
+#include <optional>
+
+#include "supervisor/checkpoints/guard/pause_budget.h"
+
+namespace omx {
+
+class CheckpointSchedule {
+public:
+    static constexpr double kPeriod = 15;
+    static constexpr double kQuiet = 0.02, kLongestQuiet = 5;  // For which an exposed guest's burst must be over.
+    static constexpr double kShortestHold = 0.1;
+
+    explicit CheckpointSchedule(double now) : budget_(now), taken_(now), due_(now + kPeriod) {}
+
+    // A checkpoint that has protected the guest only for a moment was wasted, so the next one waits longer.
+    void on_exposed(double now) {
+        bool was_wasted = has_paused_ && now - taken_ < std::max(10 * expected_, 0.1);
+        quiet_ = was_wasted ? std::min(2 * quiet_, kLongestQuiet) : shortest_quiet();
+        purpose_ = CheckpointPurpose::exposed;
+        latest_ = now + std::max(1.0, quiet_);
+        due_ = now + quiet_;
+    }
+    void expect_effects(double now) { advance(CheckpointPurpose::warm_up, now); }
+    void on_effect(double now) { due_ = std::min(latest_, std::max(due_, now + std::min(quiet_, kQuiet))); }
+    // The guest stays protected, but a checkpoint would make its rollback exact again.
+    void on_repeat(double now, bool is_urgent) {
+        using enum CheckpointPurpose;
+        if (purpose_ == exposed || (purpose_ == repeats && !is_urgent)) return on_effect(now);
+        if (!is_urgent && !is_cheap()) return;
+        on_exposed(now);
+        if (!is_urgent) purpose_ = repeats;
+    }
+    void on_file_effect(double now) { last_file_effect_ = now; }
+    // A second run could not rename a file that was being written at the checkpoint, so that waits for a while.
+    bool waits_for_file(double now, bool is_rewriting) {
+        if (!is_rewriting && now > last_file_effect_ + kQuiet) return waits_since_.reset(), false;
+        if (!waits_since_) waits_since_ = now;
+        return now < *waits_since_ + (purpose_ == CheckpointPurpose::periodic ? kPeriod : 0.2);
+    }
+    // Signals merge while they are retained, so it is better to have one handled for good.
+    void on_signal(double now) { advance(CheckpointPurpose::before_call, now + kQuiet); }
+    void on_held_output(double now) {
+        advance(CheckpointPurpose::forced, now + std::max(10 * expected_, kShortestHold));
+    }
+    void on_deferred_call(double now) { advance(CheckpointPurpose::forced, now); }
+
+    // 0 stands for a guest that is idle or busy with something else.
+    void on_declined(double now, double expected) {
+        if (expected > 0) expected_ = expected;
+        if ((purpose_ == CheckpointPurpose::repeats && !is_cheap()) ||
+            (purpose_ == CheckpointPurpose::warm_up && expected > 0))
+            purpose_ = CheckpointPurpose::periodic, due_ = taken_ + kPeriod;
+        if (expected <= 0) due_ = now + (purpose_ == CheckpointPurpose::periodic ? kPeriod : 5 * kQuiet);
+    }
+    void on_failed(double now, double pause, CheckpointPurpose purpose, PausePool& pool) {
+        budget_.charge(purpose, pause, now, pool);
+        backoff_ = std::clamp(2 * backoff_, 0.25, 60.0);
+        retry_ = now + backoff_;
+    }
+    void on_taken(double now, double pause, CheckpointPurpose purpose, PausePool& pool) {
+        budget_.charge(purpose, pause, now, pool);
+        // The node knows better what the next one will take, and asking it costs little.
+        if (purpose != CheckpointPurpose::warm_up) expected_ = pause;
+        asks_node_ = has_paused_ = true;
+        purpose_ = CheckpointPurpose::periodic;
+        taken_ = now;
+        due_ = now + kPeriod;
+        retry_ = backoff_ = 0;
+        waits_since_.reset();
+    }
+    // What the last checkpoint has cost the guest while it ran beside its snapshot.
+    void on_snapshot_cost(double now, double cost, CheckpointPurpose purpose, PausePool& pool) {
+        budget_.charge(purpose, cost, now, pool);
+        if (purpose != CheckpointPurpose::warm_up) expected_ += cost;
+    }
+
+    // For each checkpoint: whether it has followed the last one closely, with a signal in between.
+    void count_storm(bool is_stormy) { storms_ = is_stormy ? storms_ + 1 : 0; }
+
+    void on_changed_input(double now) {
+        changed_inputs_ = now < last_changed_input_ + kLongestQuiet ? changed_inputs_ + 1 : 1;
+        last_changed_input_ = now;
+    }
+
+    // A reader of a growing log is exposed again right after each checkpoint.
+    [[nodiscard]] bool follows_changing_input(double now) const {
+        return changed_inputs_ >= 3 && now < last_changed_input_ + kLongestQuiet;
+    }
+    // A handler's calls may need checkpoints faster than they can be taken, and then nothing else runs any more.
+    [[nodiscard]] bool is_in_signal_storm() const { return storms_ >= 100; }
+    [[nodiscard]] double due_at() const {
+        return purpose_ == CheckpointPurpose::forced ? due_ : std::max(due_, retry_);
+    }
+    [[nodiscard]] CheckpointPurpose purpose() const { return purpose_; }
+    [[nodiscard]] double expected_pause() const { return expected_; }
+    [[nodiscard]] bool is_cheap() const { return expected_ < PauseBudget::kShortPause; }
+    [[nodiscard]] bool has_failed(double now) const { return now < retry_; }
+    [[nodiscard]] const PauseBudget& budget() const { return budget_; }
+
+    // The longest pause to ask the node for. Nothing if no checkpoint is affordable now.
+    std::optional<double> take_turn(CheckpointPurpose purpose, double now, const PausePool& pool) {
+        double allowance = budget_.allowance(purpose, now, pool);
+        if (has_failed(now) || allowance < (asks_node_ ? std::min(expected_, 0.01) : expected_)) return std::nullopt;
+        asks_node_ = false;
+        return allowance;
+    }
+
+private:
+    // A pool's worker is exposed for this time after each task, and a wasted checkpoint costs it little.
+    [[nodiscard]] double shortest_quiet() const {
+        return has_paused_ ? std::clamp(expected_ / 4, 0.002, kQuiet) : kQuiet;
+    }
+    void advance(CheckpointPurpose purpose, double due) {
+        using enum CheckpointPurpose;
+        if (purpose_ == periodic || purpose_ == warm_up || purpose == forced) purpose_ = purpose;
+        due_ = std::min(due_, due);
+    }
+
+    PauseBudget budget_;
+    CheckpointPurpose purpose_ = CheckpointPurpose::periodic;
+    double taken_, due_, latest_ = 0, quiet_ = kQuiet;
+    double expected_ = 0.003, retry_ = 0, backoff_ = 0;
+    double last_file_effect_ = -kPeriod, last_changed_input_ = -kPeriod;
+    std::optional<double> waits_since_;
+    unsigned storms_ = 0, changed_inputs_ = 0;
+    bool has_paused_ = false, asks_node_ = false;
+};
+
+}  // namespace omx

@@ -1,0 +1,304 @@
+#include "supervisor/checkpoints/undo/file_changes.h"
+
+#include <fcntl.h>
+#include <linux/kcmp.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "loader/os/cpu_usage.h"
+#include "loader/os/local_files.h"
+#include "loader/os/mount_kinds.h"
+#include "loader/os/process_locks.h"
+#include "loader/os/task_status.h"
+#include "supervisor/base/os/file_lease.h"
+#include "supervisor/base/slow_io/file_threads.h"
+#include "supervisor/process/open_files/kept_files.h"
+#include "supervisor/process/open_files/shared_files.h"
+
+namespace omx {
+namespace {
+
+using Restore = TrackedOffset::Restore;
+
+std::string path_of_appended(const AppendedFile& file) { return link_of_descriptor(file.path.get()); }
+
+std::string moved_by_others(const TrackedOffset& offset) {
+    return fmt::format("another process has moved its offset in {}", link_of_descriptor(offset.file.get()));
+}
+
+std::string opened_by_others(const AppendedFile& file) {
+    return fmt::format("another process has opened {}", path_of_appended(file));
+}
+
+bool leads_to(const std::string& path, FileId id) {
+    MountView mounts;
+    struct stat facts{};
+    return stat_local_file(path, facts, mounts) && FileId{facts.st_dev, facts.st_ino} == id;
+}
+
+int64_t listed_offset(FileHolder holder) {
+    constexpr std::string_view kLabel = "pos:";
+    auto info = read_proc_file(fmt::format("/proc/{}/fdinfo/{}", holder.pid.value, holder.fd));
+    return info.starts_with(kLabel) ? std::strtoll(&info[kLabel.size()], nullptr, 10) : -1;
+}
+
+// A sharer may hold the offset's lock while it waits for a page from a server of the job.
+bool may_seek_now(const TrackedOffset& offset) {
+    if (offset.served || !job_may_have_file_server()) return true;
+    auto copy = std::make_shared<UniqueFd>(fcntl(offset.file.get(), F_DUPFD_CLOEXEC, 0));
+    auto seek = [copy] { return lseek(std::exchange(*copy, {}).get(), 0, SEEK_CUR) < 0 ? "no" : "yes"; };
+    return ask_on_thread(HomeTid(getpid()), seek) == "yes";
+}
+
+struct Truncation {
+    AppendedFile* file;
+    UniqueFd fd;
+    std::unique_ptr<FileLease> lease;  // Null if the file is open elsewhere.
+};
+
+Truncation prepare_truncation(AppendedFile& file, FileId id, const FileChanges::Borrow& borrow) {
+    auto fd = borrow(file.number);
+    struct stat facts{};
+    bool is_open = fd && fstat(fd.get(), &facts) == 0 && FileId{facts.st_dev, facts.st_ino} == id &&
+                   SharedFiles::may_write(fd.get());
+    if (!is_open)
+        fd.reset(open(fmt::format("/proc/self/fd/{}", file.path.get()).c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
+    auto lease = fd ? FileLease::take(fd.get(), F_WRLCK) : nullptr;
+    if (lease && !is_open) file.watch->explain_open();
+    return {&file, std::move(fd), std::move(lease)};
+}
+
+// Landlock can forbid truncation through the guest's open file, as in xz since 5.6. Any other way breaks the lease, so
+// the watch takes its place: an open is reported before it returns.
+Status carry_out(Truncation& truncation) {
+    auto& [file, fd, lease] = truncation;
+    if (ftruncate(fd.get(), file->original) == 0) return {};
+    if (errno != EACCES) return fail_errno(path_of_appended(*file));
+    auto path = fmt::format("/proc/self/fd/{}", file->path.get());
+    if (lease->state() != FileLease::State::held) return fail(opened_by_others(*file));
+    lease.reset();
+    if (truncate(path.c_str(), file->original) < 0) return fail_errno(path_of_appended(*file));
+    if (auto uses = file->watch->uses(); uses.is_opened || uses.is_met)
+        return fail(opened_by_others(*file) + " while it was truncated");
+    return {};
+}
+
+}  // namespace
+
+bool AppendedFile::is_written_by_others() const {
+    struct stat facts{};
+    return watch->uses().is_written || fstat(path.get(), &facts) < 0 || facts.st_size != expected;
+}
+
+int64_t offset_in(int file) {
+    return job_may_have_file_server() ? listed_offset({HomePid(getpid()), file}) : lseek(file, 0, SEEK_CUR);
+}
+
+int64_t TrackedOffset::actual() const { return served ? listed_offset(*served) : offset_in(file.get()); }
+
+// Such a seek asks no server, but the close of the copy does.
+int64_t TrackedOffset::seek(int64_t offset, int whence) const {
+    if (!served) return lseek(file.get(), offset, whence);
+    auto& threads = FileThreads::of_this_process();
+    int copy = -1;
+    int64_t now = -1;
+    threads.run_now([&, holder = *served] {
+        const UniqueFd process(static_cast<int>(syscall(SYS_pidfd_open, holder.pid.value, 0)));
+        copy = static_cast<int>(syscall(SYS_pidfd_getfd, process.get(), holder.fd, 0));
+        now = lseek(copy, offset, whence);
+    });
+    struct stat facts{};
+    cached_stat(file.get(), facts);
+    if (copy >= 0) threads.close_later(facts.st_dev, copy);
+    return now;
+}
+
+TrackedOffset* FileChanges::track_offset(UniqueFd file, std::optional<FileHolder> served) {
+    auto added = std::make_unique<TrackedOffset>(std::move(file), 0, 0, served);
+    auto holder_of = [](const TrackedOffset& each) {
+        return each.served.value_or(FileHolder{HomePid(getpid()), each.file.get()});
+    };
+    for (auto& known : offsets_) {
+        auto one = holder_of(*added), other = holder_of(*known);
+        if (syscall(SYS_kcmp, one.pid.value, other.pid.value, KCMP_FILE, one.fd, other.fd) != 0) continue;
+        known->before_cut.is_used_since = true;
+        return known.get();
+    }
+    added->original = added->expected = added->actual();
+    // /proc lists an offset even for a file that has none.
+    if (!may_seek_now(*added)) return nullptr;
+    return added->original < 0 || offsets_.size() == kMostFiles ? nullptr
+                                                                : offsets_.emplace_back(std::move(added)).get();
+}
+
+AppendedFile* FileChanges::find(FileId id) {
+    auto found = appended_.find(id);
+    if (found == appended_.end()) return nullptr;
+    found->second.before_cut.is_used_since = true;
+    return &found->second;
+}
+
+AppendedFile* FileChanges::track_size(int file, FileId id, int64_t size, PrivateFiles& private_files) {
+    if (appended_.size() == kMostFiles) return nullptr;
+    UniqueFd path(open(fmt::format("/proc/self/fd/{}", file).c_str(), O_PATH | O_CLOEXEC));
+    auto watch = path ? private_files.watch(file) : nullptr;
+    if (!watch) return nullptr;
+    return &(appended_[id] = {.path = std::move(path), .watch = std::move(watch), .original = size, .expected = size});
+}
+
+void FileChanges::rely_on(const std::vector<Sleeper>& sleepers, int file) {
+    bool can_only_write = (fcntl(file, F_GETFL) & O_ACCMODE) == O_WRONLY;
+    struct stat facts{};
+    cached_stat(file, facts);
+    FileId id{facts.st_dev, facts.st_ino};
+    for (const auto& sleeper : sleepers) {
+        auto is_known = [&](const Sharer& known) {
+            return known.process.pid() == sleeper.pid() && known.can_only_write == can_only_write && known.id == id &&
+                   !known.is_before_cut;
+        };
+        if (std::ranges::none_of(sharers_, is_known))
+            sharers_.push_back({sleeper, link_of_descriptor(file), id, can_only_write});
+    }
+}
+
+std::string FileChanges::Sharer::complaint() const {
+    return fmt::format("another process ({}) shares {} with it, and has run", process.pid().value, path);
+}
+
+Status FileChanges::check_sharers() {
+    auto has_run = [](const Sharer& each) { return each.process.has_run(); };
+    auto sharer = std::ranges::find_if(sharers_, has_run);
+    if (sharer == sharers_.end()) return {};
+    auto complaint = sharer->complaint();
+    return try_to_keep(sharer->id) ? check_sharers() : fail(complaint);
+}
+
+// Progress goes on behind the supervisor's line. Any other file is best written again at the same offsets.
+bool FileChanges::keep(FileId id, Repeat repeat) {
+    auto* file = find(id);
+    if (repeat == Repeat::never || (file && file->repeat.value_or(repeat) != repeat)) return false;
+    if (file) file->is_kept = true;
+    bool has_strict_offset = false;
+    for (auto& offset : offsets_) {
+        if (offset->id != id) continue;
+        if (repeat == Repeat::progress && !offset->is_read)
+            offset->restore = Restore::never;
+        else if (offset->can_only_write)
+            offset->restore = std::max(offset->restore, Restore::if_undisturbed);
+        has_strict_offset |= offset->restore == Restore::must;
+    }
+    std::erase_if(sharers_, [&](auto& each) { return each.id == id && (each.can_only_write || !has_strict_offset); });
+    if (repeat == Repeat::progress) repeats_.add_progress();
+    if (repeat == Repeat::file && file) repeats_.add_file(path_of_appended(*file));
+    return true;
+}
+
+// For an intrusion. False if that changes nothing.
+bool FileChanges::try_to_keep(FileId id) {
+    auto* file = find(id);
+    return file && !file->is_kept && keep(id, file->repeat.value_or(Repeat::never));
+}
+
+std::optional<FileChanges::Intrusion> FileChanges::intrusion_on(AppendedFile& file, bool is_at_rest) {
+    bool is_changed = !file.is_kept && file.expected != file.before_cut.original.value_or(file.original);
+    if (!is_changed && !file.is_locked && file.truncated_as.empty()) return std::nullopt;
+    if (!file.truncated_as.empty() && path_of_appended(file) != file.truncated_as)
+        return Intrusion{fmt::format("another process has moved or removed {}", file.truncated_as)};
+    if (auto uses = file.watch->uses(); uses.is_opened || (uses.is_met && !file.is_kept))
+        return Intrusion{opened_by_others(file)};
+    if (is_at_rest && !file.is_kept && file.is_written_by_others())
+        return Intrusion{fmt::format("another process has written to {}", path_of_appended(file)), file.number};
+    return std::nullopt;
+}
+
+std::optional<FileChanges::Intrusion> FileChanges::find_intrusion(bool is_at_rest) {
+    auto unless_kept = [&](FileId id, Intrusion found) -> std::optional<Intrusion> {
+        return try_to_keep(id) ? find_intrusion(is_at_rest) : std::move(found);
+    };
+    for (auto& [id, file] : appended_)
+        if (auto found = intrusion_on(file, is_at_rest)) return unless_kept(id, *found);
+    for (const auto& offset : offsets_)
+        if (is_at_rest && offset->restore == Restore::must && offset->actual() != offset->expected)
+            return unless_kept(offset->id, {moved_by_others(*offset)});
+    for (const auto& sharer : sharers_)
+        if (!sharer.can_only_write && sharer.process.has_run()) return unless_kept(sharer.id, {sharer.complaint()});
+    return std::nullopt;
+}
+
+void FileChanges::cut() {
+    std::erase_if(appended_, [](const auto& each) {
+        const auto& file = each.second;
+        return (file.is_kept || file.expected == file.original) && !file.is_locked && file.truncated_as.empty();
+    });
+    std::erase_if(offsets_, [](auto& each) {
+        return each->restore == Restore::never ||
+               (each->restore == Restore::if_undisturbed && each->actual() != each->expected);
+    });
+    auto mark = [](auto& record) { record.before_cut = {std::exchange(record.original, record.expected), false}; };
+    for (auto& [id, file] : appended_) mark(file);
+    for (auto& offset : offsets_) mark(*offset);
+    for (auto& sharer : sharers_) sharer.is_before_cut = true;
+    repeats_before_cut_ = std::exchange(repeats_, {});
+}
+
+void FileChanges::forget_before_cut() {
+    std::erase_if(appended_, [](const auto& each) { return !each.second.before_cut.is_used_since; });
+    std::erase_if(offsets_, [](const auto& each) { return !each->before_cut.is_used_since; });
+    std::erase_if(sharers_, [](const auto& each) { return each.is_before_cut; });
+    for (auto& [id, file] : appended_) file.before_cut = {};
+    for (auto& offset : offsets_) offset->before_cut = {};
+    repeats_before_cut_ = {};
+}
+
+void FileChanges::remove_cut() {
+    auto unmark = [](auto& record) {
+        record.original = std::exchange(record.before_cut, {}).original.value_or(record.original);
+    };
+    for (auto& [id, file] : appended_) unmark(file);
+    for (auto& offset : offsets_) unmark(*offset);
+    for (auto& sharer : sharers_) sharer.is_before_cut = false;
+    repeats_.merge(std::exchange(repeats_before_cut_, {}));
+}
+
+Status FileChanges::roll_back(const Borrow& borrow) {
+    // What these have done so far is found below. From now on they have to sleep.
+    std::erase_if(sharers_,
+                  [](auto& each) { return each.can_only_write && TaskStatus(each.process.pid()).has_ended(); });
+    for (auto& sharer : sharers_)
+        if (sharer.can_only_write) sharer.process = Sleeper(sharer.process.pid());
+    if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
+    for (const auto& offset : offsets_)
+        if (offset->restore != Restore::never && !may_seek_now(*offset)) return fail(moved_by_others(*offset));
+    std::vector<Truncation> truncations;
+    for (auto& [id, file] : appended_) {
+        if (file.is_kept || file.expected == file.original) continue;
+        if (!truncations.emplace_back(prepare_truncation(file, id, borrow)).lease && !try_to_keep(id))
+            return fail(opened_by_others(file));
+    }
+    if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
+    // An effect that stays may build on an append, as emptying an input does on its result.
+    for (auto& [id, file] : appended_)
+        if (repeats_.has_files() && file.expected != file.original) try_to_keep(id);
+    // A mount changes no name. Before Linux 6.10 this lookup raises an event, so it comes after the last check of
+    // those.
+    for (const auto& [id, file] : appended_)
+        if (!file.truncated_as.empty() && !leads_to(file.truncated_as, id))
+            return fail(fmt::format("{} is now another file", file.truncated_as));
+    for (auto& truncation : truncations)
+        if (!truncation.file->is_kept) OMX_TRY(carry_out(truncation));
+    // A relative seek is atomic, and so shows a sharer that has come in between.
+    for (const auto& offset : offsets_) {
+        if (offset->restore == Restore::never ||
+            (offset->restore == Restore::if_undisturbed && offset->actual() != offset->expected))
+            continue;
+        struct stat facts{};
+        bool is_directory = cached_stat(offset->file.get(), facts) && S_ISDIR(facts.st_mode);
+        auto now = is_directory ? offset->seek(offset->original, SEEK_SET)
+                                : offset->seek(offset->original - offset->expected, SEEK_CUR);
+        if (now != offset->original) return fail(moved_by_others(*offset));
+    }
+    return check_sharers();  // No lease holds them up.
+}
+
+}  // namespace omx

@@ -1,0 +1,152 @@
+#include "supervisor/cli/cluster/cluster_command.h"
+
+#include <algorithm>
+
+#include "protocol/base/json.h"
+#include "protocol/base/stderr.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/cluster/system_service.h"
+#include "protocol/security/hex.h"
+#include "protocol/transport/default_port.h"
+#include "supervisor/cli/cluster/member_commands.h"
+#include "supervisor/cli/members/enrolment.h"
+#include "supervisor/cli/service/node_change.h"
+#include "supervisor/cli/service/system_setup.h"
+
+namespace omx {
+
+namespace {
+
+MemberRole role_of(const ClusterOptions& o) { return o.submit_only ? MemberRole::submit : MemberRole::node; }
+
+ServiceKind service_of(const ClusterOptions& o) { return o.system ? ServiceKind::system : ServiceKind::personal; }
+
+Result<std::string> start_first_node(const KeyStore& store, const ClusterOptions& o) {
+    std::vector<std::string> options;
+    if (!o.name.empty()) options.push_back("--name=" + o.name);
+    if (!o.listen.empty()) options.push_back("--listen=" + o.listen);
+    OMX_TRY(store.save_node_options(options));
+    return o.no_start ? "" : start_node_service(service_of(o), options);
+}
+
+Status init(const KeyStore& store, const ClusterOptions& o) {
+    if (store.is_member()) return fail("this machine is in a cluster already; `omxsup cluster leave` ends that");
+    if (node_is_running()) return fail("a node without keys runs here; stop it first");
+    bool had_key = store.has_cluster_key(), leaves_service = !o.system && system_service_in_use();
+    auto admission = found_cluster(store, o.name);
+    auto runs = admission ? start_first_node(store, o) : std::unexpected(admission.error());
+    if (!runs && !had_key) std::ignore = store.remove_all();
+    if (!runs) return std::unexpected(runs.error());
+    fmt::print("Made a cluster with {} as its first member. Back up {}.\n", admission->name,
+               printable((store.directory() / "cluster.key").string()));
+    if (leaves_service)
+        fmt::print(
+            "Your jobs now use it instead of this machine's system service; `omxsup cluster leave --force` undoes "
+            "that.\n");
+    if (!o.no_start)
+        fmt::print("Its node runs {}.\nAdd machines with `omxsup cluster add {}@HOST`.\n", *runs,
+                   o.system ? "--system root" : "USER");
+    return {};
+}
+
+Status token(const KeyStore& store, const ClusterOptions& o) {
+    auto made = store.issue_token({role_of(o), o.name}, std::time(nullptr));
+    if (!made) return std::unexpected(made.error());
+    fmt::print("{}\n", made->text());
+    std::fflush(stdout);
+    auto members = members_of_cluster();
+    auto port = members.empty() ? kDefaultPort : Address::parse(members.front().address).value_or(Address()).port;
+    if (isatty(STDERR_FILENO))
+        print_to_stderr("Within an hour, on one other machine: omxsup node --join {}:{} --token TOKEN\n",
+                        machine_name(), port);
+    return {};
+}
+
+Status list(const KeyStore& store, const ClusterOptions& o) {
+    auto own = store.identity();
+    auto members = own ? store.members() : std::unexpected(own.error());
+    auto revocations = members ? store.revocations() : std::unexpected(members.error());
+    if (!revocations) return std::unexpected(revocations.error());
+    size_t width = 4;
+    for (const auto& member : *members) width = std::max(width, member.name.size());
+    auto rows = Json::array();
+    if (!o.json) fmt::print("{:<{}}  {:<16}  ROLE\n", "NAME", width, "KEY");
+    for (const auto& member : *members) {
+        std::string_view role = member.role == MemberRole::node ? "node" : "submit";
+        bool is_removed = is_revoked(*revocations, member.member), is_home = member.member == own->admission.member;
+        auto login = printable(store.login_of(member.member));
+        auto remark = is_home ? " (this machine)" : login.empty() ? "" : fmt::format(" (added as {})", login);
+        if (o.json)
+            rows.append(Json::object({{"name", member.name},
+                                      {"key", to_hex(member.member)},
+                                      {"role", role},
+                                      {"home", is_home},
+                                      {"removed", is_removed},
+                                      {"login", login}}));
+        else
+            fmt::print("{:<{}}  {}  {}{}\n", member.name, width, fingerprint(member.member),
+                       is_removed ? "removed" : role, remark);
+    }
+    if (o.json) fmt::print("{}", rows.lines());
+    return {};
+}
+
+Status leave(const KeyStore& store, const ClusterOptions& o) {
+    if (!store.is_member() && !store.has_cluster_key()) return fail("this machine is in no cluster");
+    if (!o.force && has_another_machines_key(store)) {
+        OMX_TRY(stop_node());
+        OMX_TRY(KeyStore(own_machine_directory()).claim());
+        fmt::print("This machine has left the cluster. The keys in {} are another machine's, and stay.\n",
+                   printable(store.directory().native()));
+        return {};
+    }
+    if (store.has_cluster_key() && !o.force)
+        return fail(
+            "the cluster key is here, and without it no member can be added or removed; add --force to delete it");
+    if (node_is_running() && isatty(STDERR_FILENO))
+        print_to_stderr("omxsup: stopping the node; its guests go home first\n");
+    OMX_TRY(stop_node_service(service_of(o)));
+    OMX_TRY(delete_keys(store, service_of(o)));
+    fmt::print("This machine has left the cluster, and its keys are deleted.\n");
+    return {};
+}
+
+Status run_action(const ClusterOptions& o) {
+    bool creates = o.action == ClusterOptions::Action::init;
+    if (!o.system && !creates && system_service_in_use())
+        return fail("you have no cluster of your own; to manage this machine's system service, add --system as root");
+    auto opened = o.system ? open_system_keys(creates ? IfAbsent::create : IfAbsent::fail) : KeyStore::of_user();
+    if (!opened) return std::unexpected(opened.error());
+    const auto& store = *opened;
+    switch (o.action) {
+        case ClusterOptions::Action::init:
+            return init(store, o);
+        case ClusterOptions::Action::add:
+            return add_members(store, o);
+        case ClusterOptions::Action::token:
+            return token(store, o);
+        case ClusterOptions::Action::list:
+            return list(store, o);
+        case ClusterOptions::Action::remove:
+            return remove_member(store, o);
+        case ClusterOptions::Action::logs:
+            return show_log(store, o);
+        case ClusterOptions::Action::upgrade:
+            return upgrade_members(store, o);
+        case ClusterOptions::Action::start:
+            return start_members(store, o);
+        case ClusterOptions::Action::stop:
+            return stop_members(store, o);
+        case ClusterOptions::Action::destroy:
+            return destroy_cluster(store, o);
+        case ClusterOptions::Action::leave:
+            return leave(store, o);
+    }
+    return {};
+}
+
+}  // namespace
+
+int cluster_main(const ClusterOptions& o) { return exit_status_of(run_action(o)); }
+
+}  // namespace omx

@@ -1,0 +1,115 @@
+#include <thread>
+
+#include "protocol/base/descriptor_limit.h"
+#include "protocol/base/json.h"
+#include "protocol/base/stderr.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "supervisor/base/options/reasons.h"
+#include "supervisor/base/os/output.h"
+#include "supervisor/cli/cluster/member_commands.h"
+#include "supervisor/cli/run/tools.h"
+#include "supervisor/cli/service/drain_watch.h"
+#include "supervisor/cli/service/system_setup.h"
+#include "supervisor/cli/status/process_rows.h"
+#include "supervisor/links/control/asking.h"
+#include "supervisor/links/control/control.h"
+
+namespace omx {
+namespace {
+
+// Guests are children of workers, so the daemon gets no event when one has left.
+Result<NodeStatus> await_none(uint32_t NodeStatus::* count, std::string_view what) {
+    constexpr int kLooksPerReport = 40;
+    for (uint32_t looks = 1, said = 0;; looks++) {
+        auto status = command_node("status");
+        uint32_t left = status ? (*status).*count : 0;
+        if (left == 0) return status;
+        if (looks % kLooksPerReport == 0 && std::exchange(said, left) != left) {
+            // Only the node's owner may learn whose they are.
+            auto rows = count == &NodeStatus::guests ? command_node("guests").value_or(NodeStatus()).rows
+                                                     : std::vector<GuestRow>();
+            print_to_stderr("omxsup: waiting for {}: {}\n", what,
+                            rows.empty() ? std::to_string(left) : guests_by_owner(rows));
+        }
+        std::this_thread::sleep_for(std::chrono::milliseconds(50));
+    }
+}
+
+// A balanced process stays balanced, for the time after `nolstay`.
+Result<MovedFrame> bring(HomePid pid) {
+    auto whose = ask_to_move(pid, Wish::whose);
+    return whose ? ask_to_move(pid, Wish::home, kByOwnerOfHome, whose->text == kIsBalanced) : whose;
+}
+
+// It goes on until a listing shows nothing new, because guests fork meanwhile.
+Status bring_all(bool is_silent) {
+    auto loop = Loop::make(LoopKind::epoll);
+    if (!loop) return std::unexpected(loop.error());
+    raise_limit_of_files();
+    std::map<HomePid, std::string> failures;
+    Status outcome;
+    for (bool has_asked = true; std::exchange(has_asked, false);) {
+        outcome = {};
+        for (const auto& [pid, row] : collect_rows(**loop)) {
+            if (row.placed.place == "home") {
+                if (Reason::from_peer(row.placed.why).cause == Cause::shared_file)
+                    std::ignore = bring(pid);  // That cancels its return trip.
+                continue;
+            }
+            if (row.state == kNotAnswering) failures[pid] = fmt::format("process {} is {}", pid.value, row.placed.why);
+            if (failures.contains(pid)) {
+                outcome = fail(failures[pid]);
+                continue;
+            }
+            has_asked = true;
+            auto moved = bring(pid);
+            if (!moved) failures[pid] = moved.error().what;
+            if (moved && !is_silent) say_it_moved(pid, "home", *moved);
+        }
+    }
+    return outcome;
+}
+
+Result<NodeStatus> carry_out(const CtlOptions& options) {
+    if (options.where.system) OMX_TRY(address_system_service());
+    auto status = command_node(options.verb);
+    if (status && options.verb == "expel") return await_none(&NodeStatus::guests, "guests to leave");
+    if (!status || options.verb != "bring") return status;
+    OMX_TRY(await_none(&NodeStatus::moves, "moves that are under way"));
+    OMX_TRY(bring_all(options.json));
+    return command_node("status");
+}
+
+}  // namespace
+
+Json json_of(const NodeStatus& status) {
+    return Json::object({{"name", status.name},
+                         {"accepts_guests", status.closure == Closure::open},
+                         {"why", describe(status.closure)},
+                         {"block", status.modes.block},
+                         {"stay", status.modes.stay},
+                         {"lstay", status.modes.lstay},
+                         {"quiet", status.modes.quiet},
+                         {"jobs", status.jobs},
+                         {"guests", status.guests}});
+}
+
+std::string summary_of(const NodeStatus& status) {
+    auto state = status.closure == Closure::open ? "open" : fmt::format("closed: {}", describe(status.closure));
+    return fmt::format("{} has {} guest{}, and is {}", status.name, status.guests, status.guests == 1 ? "" : "s",
+                       state);
+}
+
+int ctl_main(const CtlOptions& options) {
+    if (!options.where.is_local()) return exit_status_of(steer_members(options));
+    auto status = carry_out(options);
+    if (!status) return exit_status_after(status.error());
+    if (options.json) return fmt::print("{}\n", json_of(*status).line()), 0;
+    auto no = [](bool is_set) { return is_set ? "" : "no"; };
+    const auto& modes = status->modes;
+    fmt::print("{} ({}block {}stay {}lstay {}quiet)\n", summary_of(*status), no(modes.block), no(modes.stay),
+               no(modes.lstay), no(modes.quiet));
+    return 0;
+}
+
+}  // namespace omx

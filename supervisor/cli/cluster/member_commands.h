@@ -1,0 +1,40 @@
+// The commands with which the holder of the cluster key manages other machines.
+#pragma once
+#include "supervisor/cli/cluster/cluster_command.h"
+#include "supervisor/cli/members/cluster_admin.h"
+#include "supervisor/cli/run/tools.h"
+
+namespace omx {
+
+// An error without a text has been reported already.
+Status add_members(const KeyStore&, const ClusterOptions&);
+Status upgrade_members(const KeyStore&, const ClusterOptions&);
+Status remove_member(const KeyStore&, const ClusterOptions&);
+Status show_log(const KeyStore&, const ClusterOptions&);
+// Without the cluster key, these two act on this machine alone.
+Status start_members(const KeyStore&, const ClusterOptions&);
+Status stop_members(const KeyStore&, const ClusterOptions&);
+Status destroy_cluster(const KeyStore&, const ClusterOptions&);
+// `omxsup ctl --node` and `--all`.
+Status steer_members(const CtlOptions&);
+
+// What those commands share.
+
+struct OrderOutcome {
+    std::string member;
+    Result<std::string> output;
+};
+// Gives the order to the chosen members at once, and reports their failures.
+Result<std::vector<OrderOutcome>> order_members(const NodeChoice&, const AdminOrder&);
+
+// The answer to AdminOrder::kGuests.
+Status print_guest_records();
+
+int exit_status_of(const Status&);
+void say_now(const std::string& line);
+// It leaves out a line that repeats the one before.
+OnProgress progress_of(const std::string& machine);
+bool can_ask();
+bool is_confirmed(const std::string& question);
+
+}  // namespace omx

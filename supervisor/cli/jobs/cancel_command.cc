@@ -1,0 +1,169 @@
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <csignal>
+#include <thread>
+
+#include "loader/os/task_status.h"
+#include "protocol/base/monotonic.h"
+#include "protocol/base/stderr.h"
+#include "supervisor/base/os/output.h"
+#include "supervisor/cli/jobs/job_commands.h"
+#include "supervisor/cli/jobs/job_processes.h"
+#include "supervisor/job/history/job_history.h"
+
+namespace omx {
+namespace {
+
+// Ends some jobs. It owns what is known of their processes, and which of those have had a signal.
+class Cancellation {
+public:
+    Cancellation(Loop& loop, std::vector<RunningJob> jobs, uint64_t asked) : loop_(loop), jobs_(std::move(jobs)) {
+        for (const auto& job : jobs_) processes_.add(job, asked);
+    }
+
+    void tell_supervisors(JobRequest request) {
+        std::vector<pid_t> all;
+        for (const auto& job : jobs_)
+            for (const auto& each : job.supervisors)
+                if (each.supervisor) all.push_back(each.supervisor);
+        list_jobs(all, loop_, std::chrono::steady_clock::now() + kListingPatience, request);
+    }
+
+    // Sends the signal once to each process, and waits for so long. Returns whether the jobs are over.
+    bool end_by(int signal, double patience_s) {
+        signalled_.clear();
+        double deadline = monotonic_seconds() + patience_s;
+        left_ = processes_.alive();
+        for (bool is_first = true; is_first || monotonic_seconds() < deadline; is_first = false) {
+            for (const auto& process : left_) send_once(process, signal);
+            if (is_first && signal == SIGKILL) tell_supervisors(JobRequest::kill);
+            // A handler may start programs to clean up, so newcomers are looked for only when the others have ended.
+            for (const auto& process : left_)
+                if (!refusing_.contains(process.pid)) await_with_notice(process, signal, deadline);
+            bool is_listed = list_again();
+            left_ = processes_.alive();
+            if (left_.empty() && !is_listed) return true;
+            auto refuses = [this](const KnownProcess& each) { return refusing_.contains(each.pid); };
+            if (!left_.empty() && std::ranges::all_of(left_, refuses)) break;
+        }
+        return false;
+    }
+
+    [[nodiscard]] std::string what_is_left() const {
+        if (left_.empty()) return "the job still starts processes; `omxsup ps` lists them";
+        const auto& first = left_.front();
+        return fmt::format("process {} ({}){} has not ended: {}", first.pid.value,
+                           printable(TaskStatus(first.pid).name()),
+                           left_.size() > 1 ? fmt::format(", one of {},", left_.size()) : "", why_left(first));
+    }
+
+private:
+    [[nodiscard]] std::string why_left(const KnownProcess& process) const {
+        if (refusing_.contains(process.pid)) return "it belongs to another user now; end it as that user or as root";
+        auto tracer = static_cast<pid_t>(TaskStatus(process.pid).number("TracerPid").value_or(0));
+        return tracer ? why_silent(tracer) : "it waits in the kernel, and ends when that wait is over";
+    }
+
+    void send_once(const KnownProcess& process, int signal) {
+        if (!signalled_.emplace(process.pid, process.started).second) return;
+        if (signal_process(process, signal) == EPERM) refusing_.insert(process.pid);
+        // A stopped process would take SIGTERM only when it is continued.
+        if (signal != SIGKILL && std::tolower(TaskStatus(process.pid).state()) == 't') signal_process(process, SIGCONT);
+    }
+
+    void await_with_notice(const KnownProcess& process, int signal, double deadline) {
+        constexpr double kQuietS = 1;
+        await_end(process, std::min(deadline, monotonic_seconds() + kQuietS));
+        double left_s = deadline - monotonic_seconds();
+        if (signal == SIGTERM && left_s > kQuietS && process.is_alive() && !std::exchange(has_given_notice_, true))
+            print_to_stderr("omxsup: waiting for process {} ({}) to end; SIGKILL follows in {:.0f} s\n",
+                            process.pid.value, printable(TaskStatus(process.pid).name()), left_s);
+        await_end(process, deadline);
+    }
+
+    // Returns whether a supervisor still names a process. That one may have forked and exited before it is looked at.
+    bool list_again() {
+        auto asked = ticks_since_boot();
+        bool is_listed = false;
+        for (auto& job : running_jobs(loop_, JobRequest::identify)) {
+            auto same = std::ranges::find_if(
+                jobs_, [&](auto& ours) { return ours.uid == job.uid && ours.identity.id == job.identity.id; });
+            if (same == jobs_.end()) continue;
+            processes_.add(*same = std::move(job), asked);
+            for (const auto& supervisor : same->supervisors)
+                for (const auto& placed : supervisor.processes) is_listed |= placed.pid.value != getpid();
+        }
+        return is_listed;
+    }
+
+    Loop& loop_;
+    std::vector<RunningJob> jobs_;
+    JobProcesses processes_;
+    std::vector<KnownProcess> left_;
+    std::set<std::pair<HomePid, uint64_t>> signalled_;
+    std::set<HomePid> refusing_;
+    bool has_given_notice_ = false;
+};
+
+std::string why_not_running(const std::vector<RunningJob>& running, const std::string& word) {
+    auto history = JobHistory::of_user();
+    auto ended = history ? history->read().jobs : std::vector<JobRecord>();
+    auto job = std::ranges::find_if(ended.rbegin(), ended.rend(), [&](auto& each) { return each.is_called(word); });
+    if (job == ended.rend()) return no_such_job(running, word);
+    if (job->state == JobRecord::kDetached)
+        return fmt::format("job {} has no supervisor any more; if process {} on {} still runs, end it with `kill`",
+                           printable(word), job->identity.pid.value, job->home);
+    return fmt::format("job {} has ended already; `omxsup jobs {}` tells how", printable(word), job->identity.id);
+}
+
+// A slip in one word cancels nothing.
+Result<std::vector<RunningJob>> choose_jobs(const std::vector<RunningJob>& running,
+                                            const std::vector<std::string>& words) {
+    std::vector<RunningJob> chosen;
+    std::set<const RunningJob*> seen;
+    for (const auto& word : words) {
+        auto named = jobs_named(running, word);
+        std::erase_if(named, [](const RunningJob* job) { return job->processes.empty(); });
+        if (named.empty()) return fail(why_not_running(running, word));
+        std::vector<std::string> ids;
+        ids.reserve(named.size());
+        for (const auto* job : named) ids.push_back(job->identity.id);
+        if (named.size() > 1)
+            return fail(fmt::format("{} jobs are called '{}'; give the ids of those to cancel: {}", named.size(),
+                                    printable(word), fmt::join(ids, " ")));
+        if (seen.insert(named.front()).second) chosen.push_back(*named.front());
+    }
+    return chosen;
+}
+
+}  // namespace
+
+int cancel_main(const CancelOptions& options) {
+    constexpr double kKillPatienceS = 10;
+    auto loop = Loop::make(LoopKind::epoll);
+    if (!loop) return exit_status_after(loop.error());
+    uint64_t asked = 0;
+    Result<std::vector<RunningJob>> jobs;
+    for (bool may_ask_again = true; may_ask_again;) {
+        may_ask_again = std::ranges::any_of(options.jobs, is_new_process);
+        asked = ticks_since_boot();
+        jobs = choose_jobs(running_jobs(**loop, JobRequest::identify), options.jobs);
+        if (jobs) break;
+        if (may_ask_again) std::this_thread::sleep_for(std::chrono::milliseconds(10));
+    }
+    if (!jobs) return exit_status_after(jobs.error());
+    // A job may cancel itself, and its terminal or pipe may end with it.
+    for (int signal : {SIGHUP, SIGPIPE}) std::signal(signal, SIG_IGN);
+    Cancellation cancellation(**loop, *jobs, asked);
+    cancellation.tell_supervisors(JobRequest::cancel);
+    bool is_over = options.kill_after_s && cancellation.end_by(SIGTERM, options.kill_after_s);
+    if (!is_over && !cancellation.end_by(SIGKILL, kKillPatienceS))
+        return exit_status_after({cancellation.what_is_left()});
+    for (const auto& job : *jobs)
+        fmt::print("job {}{} is cancelled\n", job.identity.id,
+                   job.identity.name.empty() ? "" : fmt::format(" ({})", job.identity.name));
+    return 0;
+}
+
+}  // namespace omx

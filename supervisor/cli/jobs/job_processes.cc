@@ -1,0 +1,88 @@
+#include "supervisor/cli/jobs/job_processes.h"
+
+#include <poll.h>
+#include <sys/syscall.h>
+
+#include <algorithm>
+
+#include "loader/os/task_status.h"
+#include "protocol/base/monotonic.h"
+#include "supervisor/links/control/control_socket.h"
+
+namespace omx {
+namespace {
+
+UniqueFd pidfd_of(const KnownProcess& process) {
+    UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, process.pid.value, 0)));
+    return pidfd && process.is_alive() ? std::move(pidfd) : UniqueFd();
+}
+
+HomePid pid_in(const TaskStatus& status, std::string_view field) {
+    return HomePid(static_cast<pid_t>(status.number(field).value_or(0)));
+}
+
+}  // namespace
+
+void JobProcesses::add(const RunningJob& job, uint64_t asked) {
+    for (const auto& supervisor : job.supervisors)
+        for (const auto& process : supervisor.job.tally.detached()) detached_.insert(key_of(process));
+    for (const auto& supervisor : job.supervisors)
+        for (const auto& process : supervisor.job.tally.untraced())
+            if (!detached_.contains(key_of(process)) && may_speak_for(supervisor.user, process.pid))
+                members_.insert(key_of(process));
+    for (const auto& [pid, row] : job.processes) {
+        auto process = KnownProcess::of(pid);
+        if (process && (process->started < asked || pid_in(TaskStatus(pid), "TracerPid").value == row.supervisor))
+            members_.insert(key_of(*process));
+    }
+}
+
+std::vector<KnownProcess> JobProcesses::alive() {
+    // The kernel's lists of children can skip one while others exit, so this goes by the parents.
+    std::multimap<HomePid, KnownProcess> children;
+    std::vector<std::pair<HomePid, KnownProcess>> known;
+    // A supervisor is the child of a job's process if that is a subreaper. It ends by itself after its own job.
+    auto supervisors = find_supervisors();
+    for (auto pid : all_processes()) {
+        auto process = KnownProcess::of(pid);
+        if (!process || std::ranges::binary_search(supervisors, pid.value)) continue;
+        auto parent = pid_in(TaskStatus(pid), "PPid");
+        if (members_.contains(key_of(*process))) known.emplace_back(parent, *process);
+        if (members_.contains(key_of(*process)) || !detached_.contains(key_of(*process)))
+            children.emplace(parent, *process);
+    }
+    std::set<HomePid> has_place;
+    std::vector<KnownProcess> all;
+    std::ranges::stable_sort(known, {}, [](auto& each) { return each.second.started; });
+    std::set<HomePid> known_pids;
+    for (const auto& [parent, process] : known) known_pids.insert(process.pid);
+    for (const auto& [parent, root] : known) {
+        if (known_pids.contains(parent) || !has_place.insert(root.pid).second) continue;
+        all.push_back(root);
+        for (size_t i = all.size() - 1; i < all.size(); i++)
+            for (auto [child, end] = children.equal_range(all[i].pid); child != end; ++child)
+                if (child->second.started >= all[i].started && has_place.insert(child->second.pid).second)
+                    all.push_back(child->second);
+    }
+    // One that a younger subreaper has adopted is left.
+    for (const auto& [parent, process] : known)
+        if (has_place.insert(process.pid).second) all.push_back(process);
+    members_.clear();
+    for (const auto& process : all) members_.insert(key_of(process));
+    std::erase_if(all, [](const KnownProcess& process) { return process.pid.value == getpid(); });
+    return all;
+}
+
+int signal_process(const KnownProcess& process, int signal) {
+    auto pidfd = pidfd_of(process);
+    bool is_done = !pidfd || syscall(SYS_pidfd_send_signal, pidfd.get(), signal, nullptr, 0) == 0 || errno == ESRCH;
+    return is_done ? 0 : errno;
+}
+
+void await_end(const KnownProcess& process, double deadline) {
+    auto pidfd = pidfd_of(process);
+    pollfd ended{pidfd.get(), POLLIN, 0};
+    if (pidfd) poll(&ended, 1, static_cast<int>(std::ceil(std::max(0.0, deadline - monotonic_seconds()) * 1000)));
+}
+
+}  // namespace omx

@@ -1,0 +1,67 @@
+#include "supervisor/cli/run/member_address.h"
+
+#include <set>
+
+#include "protocol/base/words.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/cluster/udp_address.h"
+#include "protocol/security/key_store.h"
+#include "protocol/transport/default_port.h"
+#include "protocol/transport/hosts.h"
+
+namespace omx {
+namespace {
+
+// Empty unless exactly one address fits.
+template <class Row>
+std::string only_address(const std::vector<Row>& rows, auto fits) {
+    std::set<std::string> addresses;
+    for (const auto& row : rows)
+        if (fits(row)) addresses.insert(row.address);
+    return addresses.size() == 1 ? reachable_from_here(*addresses.begin()) : "";
+}
+
+// Another user's node may have the default port there.
+std::string address_on_host(const std::string& host, const std::vector<MemberRow>& members) {
+    auto port_of = [](const MemberRow& row) { return Address::parse(row.address).value_or(Address()).port; };
+    if (std::ranges::all_of(members, [&](auto& row) { return port_of(row) == kDefaultPort; })) return "";
+    auto endpoints = endpoints_of(host, kDefaultPort).value_or(std::vector<Endpoint>());
+    return only_address(members, [&](auto& row) {
+        return std::ranges::any_of(endpoints, [&](auto& endpoint) {
+            auto there = UdpAddress::of(endpoint);
+            there.port = port_of(row);
+            return there.text() == row.address;
+        });
+    });
+}
+
+std::string address_of_alias(const std::string& alias, const std::vector<MemberRow>& members) {
+    if (members.empty()) return "";
+    auto added = KeyStore::of_administrator().members_added_as(alias);
+    return only_address(members, [&](auto& row) { return added.contains(row.key); });
+}
+
+}  // namespace
+
+std::string address_of_place(const std::string& place) {
+    auto usual = with_default_port(place);
+    if (usual == place) return place;
+    static const auto members = members_of_cluster();
+    auto is_named = [&](auto& row) { return lower_case(row.name) == lower_case(place); };
+    auto found = only_address(members, is_named);
+    if (found.empty()) found = only_address(nodes_of_cluster().value_or(std::vector<NodeRow>()), is_named);
+    if (found.empty()) found = address_of_alias(place, members);
+    if (auto address = Address::parse(usual); found.empty() && address) found = address_on_host(address->host, members);
+    return found.empty() ? usual : found;
+}
+
+std::string node_name_for(const std::string& word) {
+    auto address = address_of_alias(word, members_of_cluster());
+    if (address.empty()) return word;
+    auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
+    if (std::ranges::any_of(nodes, [&](auto& node) { return lower_case(node.name) == lower_case(word); })) return word;
+    auto node = std::ranges::find(nodes, address, &NodeRow::address);
+    return node == nodes.end() ? word : node->name;
+}
+
+}  // namespace omx

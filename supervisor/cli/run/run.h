@@ -1,0 +1,15 @@
+// `omxsup run`: starts COMMAND as a job. The supervisor is forked off; the command is exec'ed in this very process.
+#pragma once
+#include "supervisor/job/loop/supervise.h"
+
+namespace omx {
+
+// Becomes COMMAND: returns only if that failed, with one of the statuses above and one line on stderr.
+int run_main(const RunOptions&);
+
+// For a job whose processes exist already. It applies the policy, and finds the job's balancer or opens its tunnels.
+Status prepare_to_resume(RunOptions&);
+// Returns the leader.
+Result<HomePid> start_supervisors(RunOptions, const TakeHold&);
+
+}  // namespace omx

@@ -1,0 +1,84 @@
+// Sends the node the contents of files that guests map. It owns the handles of those files and the transfers in
+// progress.
+#pragma once
+#include <algorithm>
+#include <functional>
+#include <set>
+#include <unordered_map>
+#include <vector>
+
+#include "supervisor/files/contents/file_lookups.h"
+#include "supervisor/process/records/deputies.h"
+
+namespace omx {
+
+struct JobStats;
+class KeptFiles;
+class MigrationRegistry;
+class NodeSession;
+class ProcessTable;
+class ServedFile;
+
+struct Transfer {
+    uint64_t id, handle, at, end;
+    uint64_t read = 0;  // The number of a file thread's read that is under way.
+};
+struct NamedFile {
+    UniqueFd fd;
+    std::weak_ptr<UniqueFd> reader;
+    std::shared_ptr<ServedFile> served;
+    bool fetched = false;  // It has been counted in the statistics.
+
+    // As pread, for a file that is not served.
+    ssize_t read(uint64_t offset, Bytes& to) const;
+};
+
+class FileServer {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+
+    FileServer(Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session,
+               uint64_t most_files)
+        : link_(link), stats_(stats), kept_(kept), table_(table), session_(session), most_files_(most_files) {}
+
+    void join(MigrationRegistry&);
+    Result<FileKey> register_file(HomePid, UniqueFd);
+    FileLookups& lookups() { return lookups_; }
+    // `file` is open on a file that some process can write. For a served one it has O_PATH.
+    void note_writer(int file);
+    void ask_what_is_mapped(const Process&);
+    void on_what_is_mapped(uint64_t question, std::string_view maps);
+    // Counts a read by the node. Null if the handle is unknown.
+    const NamedFile* begin_read(uint64_t handle);
+    void on_file_get(uint64_t id, const FileGet&);
+    void on_file_done(const FileDone&);
+    // True: there is more to send at once.
+    bool send_files();
+    const auto& named_files() const { return files_; }
+    size_t transfer_count() const { return transfers_.size(); }
+    // Shared memory takes its names from the same counter as files.
+    uint64_t& next_handle() { return next_file_; }
+    void release_file(uint64_t handle) { files_.erase(handle); }
+    void drop_files() { transfers_.clear(), files_.clear(); }
+
+private:
+    FileData send_piece(const Transfer&, uint64_t bytes);
+    void read_served_piece(Transfer&, uint64_t bytes);
+
+    Link& link_;
+    JobStats& stats_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    uint64_t most_files_;
+
+    std::unordered_map<uint64_t, NamedFile> files_;  // By handle.
+    std::vector<Transfer> transfers_;
+    uint64_t next_file_ = 1, last_read_ = 0;
+    FileLookups lookups_;
+};
+
+bool is_steady(int file);
+
+}  // namespace omx

@@ -1,0 +1,77 @@
+#include "supervisor/files/contents/locked_files.h"
+#include "loader/dump/original_files.h"
+#include "loader/os/mount_kinds.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <linux/magic.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <sys/vfs.h>
+
+#include <charconv>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+#include <vector>
+
+namespace omx {
+
+namespace {
+// "12: POSIX  ADVISORY  WRITE 4711 fe:00:1234567 0 EOF"; who waits for one has "->" behind the number. `label` is in front of that.
+void add_locked(const std::filesystem::path& text, std::string_view label, HomePid pid, std::set<uint64_t>& inodes) {
+    std::ifstream locks(text);
+    for (std::string line; std::getline(locks, line);) {
+        if (!line.starts_with(label)) continue;
+        std::istringstream words(line.substr(label.size()));
+        std::string number, kind, advisory, how, file;
+        pid_t owner = 0;
+        if (!(words >> number >> kind >> advisory >> how >> owner >> file) || kind != "POSIX" || owner != pid.value) continue;
+        uint64_t inode = 0;
+        auto at = file.rfind(':') + 1;
+        if (std::from_chars(file.data() + at, file.data() + file.size(), inode).ec == std::errc()) inodes.insert(inode);
+    }
+}
+
+// The server of a FUSE file keeps its locks, so /proc does not list them. It does not say reliably whose they are.
+bool may_be_locked_at_server(int file, const struct stat& facts) {
+    struct statfs system;
+    if (major(facts.st_dev) != 0 || fstatfs(file, &system) < 0 || system.f_type != FUSE_SUPER_MAGIC) return false;
+    struct flock whole{.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    return fcntl(file, F_GETLK, &whole) < 0 || whole.l_type != F_UNLCK;
+}
+}  // namespace
+
+// Who reads /proc/locks waits for a grace period of RCU, 10 ms and more: in that time a thousand descriptors tell of their own.
+LockedFiles::LockedFiles(HomePid pid, HomeTid through) : through_(through) {
+    constexpr size_t kMany = 1000;
+    std::error_code closed;
+    std::vector<std::filesystem::path> texts;
+    for (auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fdinfo", through.value), closed))
+        if (texts.push_back(entry.path()); texts.size() > kMany) break;
+    if (closed || texts.size() > kMany) add_locked("/proc/locks", "", pid, inodes_);
+    else for (auto& text : texts) add_locked(text, "lock:", pid, inodes_);
+}
+
+std::optional<int> LockedFiles::own_number(int file, bool to_write) const {
+    struct stat wanted, its, link;
+    bool is_served = is_path_only(file);                       // its server cannot be asked for its locks
+    if (!cached_stat(file, wanted) || (!is_served && !inodes_.contains(wanted.st_ino) && !may_be_locked_at_server(file, wanted)))
+        return std::nullopt;
+    std::optional<int> found;
+    std::error_code gone;
+    for (auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fd", through_.value), gone)) {
+        auto& path = entry.path().native();
+        if (!cached_stat(path, its) || its.st_ino != wanted.st_ino || its.st_dev != wanted.st_dev) continue;
+        if (lstat(path.c_str(), &link) < 0 || !(link.st_mode & S_IRUSR)) continue;     // as it may be used by that number
+        bool writable = link.st_mode & S_IWUSR;
+        if (to_write && !writable) continue;
+        int number = 0;
+        auto name = entry.path().filename().native();
+        std::from_chars(name.data(), name.data() + name.size(), number);
+        if (!found || writable == to_write) found = number;
+    }
+    return found;
+}
+
+}  // namespace omx

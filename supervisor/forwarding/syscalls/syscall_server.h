@@ -1,0 +1,149 @@
+// Runs the calls that guests forward, in a deputy or in the supervisor, and replies. It owns the buffers of replies and
+// the list of calls that it polls. It may call the services and SignalRouter, and leaves all else to the ProcessDriver.
+#pragma once
+#include <functional>
+#include <vector>
+
+#include "protocol/event/spin.h"
+#include "supervisor/process/open_files/direct.h"
+#include "supervisor/process/records/deputies.h"
+
+namespace omx {
+
+class CallGuard;
+class DelegationServer;
+class DeputyInjector;
+class DeputyMappings;
+class HomeProcfs;
+class JobReport;
+struct JobSetup;
+struct JobStats;
+class KnownDescriptors;
+class LateWrites;
+class MetadataServer;
+class NodeSession;
+class OneWayFailures;
+class ProcessTable;
+class SchedulingSync;
+class SignalRouter;
+
+using FindOurs = std::function<const std::byte*(uint64_t address)>;  // Finds a call's argument in our memory.
+constexpr unsigned kMostReports = 4;
+enum class Sink { other, file, stream };
+
+class SyscallServer {
+public:
+    using Thread = DeputyThread;
+    struct Hooks {
+        std::function<bool()> hear_children;
+        std::function<void()> hear_group;
+        std::function<bool(HomePid)> keeps_pages_under_limit;
+        // Returns what the deputy has to unmap first.
+        std::function<std::vector<SlotOp>(DeputyProcess&)> before_address_limit;
+    };
+
+    SyscallServer(const JobSetup& setup, Link& link, JobStats& stats, KnownDescriptors& descriptors, Spinner& spinner,
+                  ProcessTable& table, DeputyInjector& injector, JobReport& report, NodeSession& session,
+                  SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs, DeputyMappings& mappings,
+                  SignalRouter& signals, DelegationServer& delegations, LateWrites& late_writes, CallGuard& guard,
+                  OneWayFailures& failures, Hooks hooks)
+        : setup_(setup),
+          link_(link),
+          stats_(stats),
+          descriptors_(descriptors),
+          spinner_(spinner),
+          table_(table),
+          injector_(injector),
+          report_(report),
+          session_(session),
+          scheduling_(scheduling),
+          metadata_(metadata),
+          procfs_(procfs),
+          mappings_(mappings),
+          signals_(signals),
+          delegations_(delegations),
+          late_writes_(late_writes),
+          guard_(guard),
+          failures_(failures),
+          hooks_(std::move(hooks)) {}
+
+    void on_call(const CallOrigin&, View body);
+    bool collect_watched();
+    bool stop_watching(HomeTid);
+    void run_waiting(Thread&);
+    void collect(Thread&);
+    void start_clone(Thread&, const CallHead&, const CallOrigin&);
+    void reply(Thread&, ReplyHead, View attachment = {}, std::string_view where = "deputy");
+    void answer_without_deputy(const CallHead&, const CallOrigin&, const ReplyHead&, View attachment = {});
+    void send_kept_reply(Thread&, const std::vector<PendingSignal>& met);
+    void interrupt_waiting(Thread&);
+    void on_handed_back(const SignalFrame&);
+    void see_to_told();
+    void see_to_told(Thread&);
+    bool has_told_calls() const { return told_by_ != HomeTid(); }
+    void forget_watched(HomeTid tid) { std::erase(watched_, tid); }
+    void stop_watching_all() {
+        while (!watched_.empty()) stop_watching(watched_.back());
+    }
+
+private:
+    void start_thread_exit(Thread&, const CallHead&, const CallOrigin&);
+    void see_it_end(HomeTid);
+    void run_errand(Thread&, const std::vector<SlotOp>&);
+    bool may_keep(size_t bytes);
+    void start_call(Thread&, const CallOrigin&, View body);
+    void reply_with_names(Thread&, ReplyHead);
+    void start_plain_call(Thread&, const CallHead&, const CallOrigin&, View body);
+    bool run_by_supervisor(Thread&, const CallHead&, const CallOrigin&, View body, bool is_allowed);
+    Writer begin_reply();
+    void send_reply(const CallOrigin&, View tail = {}, Link::Priority = Link::Priority::urgent);
+    void refuse_call(Thread&, const CallHead&, std::string_view why);
+    void send_caller_home(Thread&, const CallHead&, const CallOrigin&, std::string_view why);
+    void answer_not_begun(const Thread&, const CallHead&, const CallOrigin&, View body, bool is_overtaken = true);
+    void postpone(const CallHead&, const CallOrigin&, View body);
+    bool is_made_already(Thread&, const CallHead&, const CallOrigin&, View body);
+    void on_told(Thread&, const CallHead&, View body);
+    bool note_action(Thread&, const CallHead&, View body);
+    bool finds_no_pending_signal(Thread&, uint32_t nr);
+    bool may_go_on_telling(const DeputyProcess&);
+
+    const JobSetup& setup_;
+    Link& link_;
+    JobStats& stats_;
+    KnownDescriptors& descriptors_;
+    Spinner& spinner_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    SchedulingSync& scheduling_;
+    MetadataServer& metadata_;
+    HomeProcfs& procfs_;
+    DeputyMappings& mappings_;
+    SignalRouter& signals_;
+    DelegationServer& delegations_;
+    LateWrites& late_writes_;
+    CallGuard& guard_;
+    OneWayFailures& failures_;
+    Hooks hooks_;
+
+    HomeTid told_by_;               // This thread's one-way calls wait to run with its next call.
+    std::vector<HomeTid> watched_;  // Threads in blocking calls whose mailboxes are polled.
+    OwnArena not_begun_arena_;      // Used while own_arena_ still holds a reply.
+    bool answering_ = false;        // own_arena_ holds what a call has read.
+    Bytes scratch_;
+    OwnArena own_arena_;
+    bool direct_ = may_run_calls_directly();
+};
+
+ReplyHead head_of(DeputyThread&, const ActiveCall&);
+bool misses_signals(const CallHead&);
+uint16_t restart_of_not_begun(const DeputyThread&, const HomeCall&, const FindOurs&);
+uint16_t restart_of_not_begun(DeputyThread&, const HomeCall&);
+Sink sink_of_long_write(const DeputyThread&, uint32_t nr, const CallArgs&, size_t bytes);
+void queue_mask(DeputyThread&, uint64_t mask);
+// The one whose one-way calls may be waiting for a file server, if any.
+DeputyThread* thread_at_slow_calls(const DeputyProcess&);
+std::vector<SlotOp> take_told(DeputyThread&, bool ends_at_first_number = false);
+
+}  // namespace omx

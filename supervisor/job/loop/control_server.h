@@ -1,0 +1,105 @@
+// Answers commands and the library. It owns the listings that wait for the node. It may call every component.
+#pragma once
+#include <map>
+#include <optional>
+
+#include "supervisor/links/control/control.h"
+#include "supervisor/process/records/deputies.h"
+
+namespace omx {
+
+class CheckpointPlanner;
+class Control;
+class Detacher;
+class HomeProcfs;
+class IncomingMigration;
+class JobBalancing;
+struct JobSetup;
+class MigrationRequests;
+class MoveOrders;
+class NodeSession;
+class OutgoingMigration;
+class JobPolicy;
+class ProcessTable;
+class Protections;
+class RelaySource;
+class Residents;
+class SupervisorGroup;
+
+struct Listed {
+    uint64_t client;
+    PlacedFrame placed;
+};
+
+class ControlServer {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+
+    ControlServer(const JobSetup& setup, Link& link, Control& control, SupervisorGroup& group, Residents& residents,
+                  ProcessTable& table, JobPolicy& policy, NodeSession& session, MigrationRequests& requests,
+                  HomeProcfs& procfs, Protections& protections, Detacher& detacher, OutgoingMigration& outgoing,
+                  IncomingMigration& incoming, RelaySource& relay, CheckpointPlanner& planner, JobBalancing& balancing,
+                  MoveOrders& orders)
+        : setup_(setup),
+          link_(link),
+          control_(control),
+          group_(group),
+          residents_(residents),
+          table_(table),
+          policy_(policy),
+          session_(session),
+          requests_(requests),
+          procfs_(procfs),
+          protections_(protections),
+          detacher_(detacher),
+          outgoing_(outgoing),
+          incoming_(incoming),
+          relay_(relay),
+          planner_(planner),
+          balancing_(balancing),
+          orders_(orders) {}
+
+    void on_ask(uint64_t client, const AskFrame&);
+    void on_library(int socket, std::string_view request);
+    PlacedFrame placed(Process&);
+    void tell_askers();
+    // True if `ps` had asked the node this.
+    bool completes_listing(uint64_t query, std::string_view text);
+
+private:
+    void on_steer(uint64_t client, const AskFrame&);
+    void send_job_of(HomePid, int socket, bool with_descriptors);
+    void bring_home(Process&, Wish, bool by_balancer, std::string_view place);
+    bool gives_up_handover(Asker&, Process&);
+    void call_off(uint64_t client, HomePid);
+    bool leads_to_own_node(uint64_t client, const AskFrame&);
+    void order_checkpoint(uint64_t client, Process*);
+    void tell_all(uint64_t client, bool with_protection);
+    void tell_one(uint64_t client, PlacedFrame, std::optional<std::string_view> use_there);
+    void answer_at_once(uint64_t client, const AskFrame&);
+    MovedFrame how_far(const Asker&);
+
+    const JobSetup& setup_;
+    Link& link_;
+    Control& control_;
+    SupervisorGroup& group_;
+    Residents& residents_;
+    ProcessTable& table_;
+    JobPolicy& policy_;
+    NodeSession& session_;
+    MigrationRequests& requests_;
+    HomeProcfs& procfs_;
+    Protections& protections_;
+    Detacher& detacher_;
+    OutgoingMigration& outgoing_;
+    IncomingMigration& incoming_;
+    RelaySource& relay_;
+    CheckpointPlanner& planner_;
+    JobBalancing& balancing_;
+    MoveOrders& orders_;
+
+    std::map<uint64_t, Listed> listed_;  // By the id of the query for its usage on the node.
+};
+
+}  // namespace omx

@@ -1,0 +1,109 @@
+// Keeps programs at home and detaches from them. It owns the processes and debuggers that wait for a detach, and
+// whether the supervisor is to end. It may call the services and the other core components.
+#pragma once
+#include <functional>
+#include <set>
+#include <vector>
+
+#include "supervisor/process/records/deputies.h"
+
+namespace omx {
+
+class DeputyInjector;
+class HomeProcfs;
+class JobReport;
+struct HeldProcess;
+struct JobSetup;
+struct JobStats;
+class MigrationRegistry;
+class MigrationRequests;
+class NodeSession;
+class OldCopies;
+class OutgoingMigration;
+class ProcessTable;
+class Residents;
+class Termination;
+
+class Detacher {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+    struct Hooks {
+        std::function<void()> tell_askers;
+        // It is still stopped behind its exec.
+        std::function<void(DeputyProcess&)> on_program_at_home;
+        std::function<bool(HomePid, HomeTid, std::function<void()> retry)> hold_for_shared_files;
+    };
+
+    Detacher(const JobSetup& setup, Loop& loop, JobStats& stats, Residents& residents, ProcessTable& table,
+             DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
+             MigrationRequests& requests, HomeProcfs& procfs, Termination& termination, OutgoingMigration& outgoing,
+             Hooks hooks)
+        : setup_(setup),
+          loop_(loop),
+          stats_(stats),
+          residents_(residents),
+          table_(table),
+          injector_(injector),
+          report_(report),
+          session_(session),
+          old_copies_(old_copies),
+          requests_(requests),
+          procfs_(procfs),
+          termination_(termination),
+          outgoing_(outgoing),
+          hooks_(std::move(hooks)) {}
+
+    void join(MigrationRegistry&);
+    void stay_home(Process&, Judgement);
+    void settle_at_home(Process&);
+    void let_go(Process&);
+    void let_go(Thread&);
+    void look_for_taken_over();
+    bool waits_to_debug(const Thread&, const user_regs_struct&);
+    void let_debuggers_go_on();
+    void on_first_call(Process&);
+    void on_asked_to_end();
+    void end_at_home(std::string_view why, std::string_view warning);
+    void let_go_who_is_home();
+    bool may_end() const;
+    void detach_at_home(Process&);
+    void settle_when_home(const Process&);
+    void settle_who_is_home();
+    Process& take_on(const HeldProcess&);
+    Status take_back_residents(HomePid);
+    bool is_asked_to_end() const { return asked_to_end_; }
+    bool is_to_settle(HomePid pid) const { return to_settle_.contains(pid); }
+    void cancel_settling(HomePid pid) { to_settle_.erase(pid); }
+
+private:
+    bool enter_call_again(HomeTid);
+    bool name_next_tracer(Thread&);
+    void let_go_for_debugger(HomePid, const Reason& reason);
+    std::vector<HomePid> let_go_of_debugging_family(const Process&, bool is_debugged);
+    void exec_again(Process&);
+
+    const JobSetup& setup_;
+    Loop& loop_;
+    JobStats& stats_;
+    Residents& residents_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    MigrationRequests& requests_;
+    HomeProcfs& procfs_;
+    Termination& termination_;
+    OutgoingMigration& outgoing_;
+    Hooks hooks_;
+
+    std::set<HomePid> to_settle_;  // These are detached as soon as they are at home, and stay in the job.
+    Alarm taken_over_look_{loop_, [this] { look_for_taken_over(); }};
+    std::chrono::milliseconds look_again_in_{1};
+    std::vector<Debugger> debuggers_;
+    bool asked_to_end_ = false;
+    bool privileged_ = may_trace_anybody();
+};
+
+}  // namespace omx

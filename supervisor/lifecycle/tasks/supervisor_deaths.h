@@ -1,0 +1,53 @@
+// Reports the death of a supervisor, with which its deputies die (docs/internals/rejoin.md). Each supervisor names its
+// guests to a witness beforehand: to the leader, or if it is the leader, to this machine's daemon. It owns those notes,
+// and may call the services.
+#pragma once
+#include <set>
+
+#include "protocol/cluster/daemon_socket.h"
+#include "protocol/cluster/guest_notes.h"
+#include "protocol/event/alarm.h"
+#include "supervisor/links/group/supervisor_group.h"
+
+namespace omx {
+
+class JobReport;
+struct JobSetup;
+class Losses;
+class MigrationRegistry;
+class ProcessTable;
+
+class SupervisorDeaths {
+public:
+    SupervisorDeaths(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table, JobReport& report,
+                     Losses& losses)
+        : setup_(setup), loop_(loop), group_(group), table_(table), report_(report), losses_(losses) {}
+
+    void join(MigrationRegistry&);
+    void on_note(SupervisorId from, const GuestNote& note) { notes_.apply(from, note); }
+    void on_end(SupervisorId);
+    // The job's command can be gone before the channel of its dead supervisor has closed.
+    void look_for_deaths();
+    // This supervisor ends in order.
+    void sign_off();
+
+private:
+    void name_soon(HomePid);
+    void name_guests();
+    void take_back(HomePid);
+    void tell_witness(const GuestNote&);
+
+    const JobSetup& setup_;
+    Loop& loop_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    JobReport& report_;
+    Losses& losses_;
+
+    std::set<HomePid> unnamed_, named_;
+    GuestNotes notes_;                     // Of the other supervisors.
+    std::optional<DaemonChannel> daemon_;  // Of its own, because an older daemon closes it.
+    Alarm next_notes_{loop_, [this] { name_guests(); }};
+};
+
+}  // namespace omx

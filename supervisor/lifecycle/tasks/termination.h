@@ -1,0 +1,115 @@
+// Ends a deputy as its guest has ended, ends the job when its node is lost, and forgets what has exited. It owns no
+// state. It may call the services and the other core components.
+#pragma once
+#include <functional>
+
+#include "supervisor/process/records/deputies.h"
+
+namespace omx {
+
+class Control;
+class DeputyInjector;
+class Detacher;
+class JobReport;
+struct JobSetup;
+struct JobStats;
+class Losses;
+class MigrationRegistry;
+class MigrationRequests;
+class NodeSession;
+class OldCopies;
+class OutgoingMigration;
+class ProcessTable;
+class Protections;
+class Recovery;
+class Residents;
+class SignalRouter;
+class ThreadRestorer;
+
+class Termination {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+    struct Hooks {
+        std::function<bool()> has_balancer;
+        std::function<PlacedFrame(Process&)> placed;
+        std::function<void(HomePid)> revoke_delegations;
+        // Its deputy has not exited yet.
+        std::function<void(Process&)> on_guest_ended;
+    };
+
+    Termination(const JobSetup& setup, Link& link, Control& control, JobStats& stats, Residents& residents,
+                SharedFiles& shared, ProcessTable& table, const MigrationRegistry& registry, DeputyInjector& injector,
+                JobReport& report, NodeSession& session, OldCopies& old_copies, MigrationRequests& requests,
+                Protections& protections, SignalRouter& signals, Detacher& detacher, OutgoingMigration& outgoing,
+                ThreadRestorer& restorer, Recovery& recovery, Losses& losses, Hooks hooks)
+        : setup_(setup),
+          link_(link),
+          control_(control),
+          stats_(stats),
+          residents_(residents),
+          shared_(shared),
+          table_(table),
+          registry_(registry),
+          injector_(injector),
+          report_(report),
+          session_(session),
+          old_copies_(old_copies),
+          requests_(requests),
+          protections_(protections),
+          signals_(signals),
+          detacher_(detacher),
+          outgoing_(outgoing),
+          restorer_(restorer),
+          recovery_(recovery),
+          losses_(losses),
+          hooks_(std::move(hooks)) {}
+
+    void end_job(const std::string& line, const std::string& line_of_each);
+    // The node does not answer. Signals that end or stop a process take effect without it.
+    void on_silence();
+    void on_image_done(const ImageDone&);
+    void on_gone(const GoneFrame&);
+    void on_lost(const LostFrame&);
+    void end_like_guest(Process&, int wait_status);
+    void end_with_line(Process&, const std::string& line);
+    void meet_fate(Process&, const Fate&);
+    // The link has ended. The process is recovered if it can be.
+    void lose_guest(Process&);
+    // Nothing of its guest runs any more.
+    void release_held(Process&);
+    // The thread is in its exit stop, and its call has ended. The last one of the job's command goes on only when the
+    // job's served outputs are written, because the caller may read them next.
+    void resume_exit(Thread&);
+    void forget(HomeTid);
+
+private:
+    void abandon_guest(Process&);
+
+    const JobSetup& setup_;
+    Link& link_;
+    Control& control_;
+    JobStats& stats_;
+    Residents& residents_;
+    SharedFiles& shared_;
+    ProcessTable& table_;
+    const MigrationRegistry& registry_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    MigrationRequests& requests_;
+    Protections& protections_;
+    SignalRouter& signals_;
+    Detacher& detacher_;
+    OutgoingMigration& outgoing_;
+    ThreadRestorer& restorer_;
+    Recovery& recovery_;
+    Losses& losses_;
+    Hooks hooks_;
+};
+
+// By something on its node, and not for its limit of CPU time.
+bool was_killed(const GoneFrame&);
+
+}  // namespace omx

@@ -1,0 +1,69 @@
+// Lets a job see what its processes have used on nodes (docs/internals/forwarding.md). It passes an ended process's
+// usage to its parent, and chooses the processes at home whose calls have to be watched for that. It owns the reasons
+// for watching, and may call the services.
+#pragma once
+#include <set>
+
+#include "supervisor/lifecycle/tasks/proc_readers.h"
+#include "supervisor/links/group/group_messages.h"
+#include "supervisor/process/records/program_traits.h"
+
+namespace omx {
+
+class DeputyInjector;
+class MigrationRegistry;
+class NodeSession;
+class SupervisorGroup;
+
+class UsageWatch {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+
+    UsageWatch(Link& link, SupervisorGroup& group, ProcessTable& table, DeputyInjector& injector, NodeSession& session,
+               HomeProcfs& procfs, ProcQueries& queries)
+        : link_(link),
+          group_(group),
+          table_(table),
+          injector_(injector),
+          session_(session),
+          readers_(table, procfs, queries) {}
+
+    void join(MigrationRegistry&);
+    // The process is about to run on a node.
+    void on_leaving(HomePid);
+    // It is stopped, and goes on at home: behind its exec or fork, or after a handover.
+    void on_settling(Process&, const Process* parent = nullptr);
+    // Its deputy or the process itself is about to exit.
+    void on_exit(Process&);
+    // Returns false if its parent is not here, and may be in a handover that has not been taken yet.
+    bool on_child_ended(const ChildEnded&);
+    void pass_on(const ChildEnded&);
+
+    // At the stops of a thread at home. The first returns true if the thread is resumed later, or is gone.
+    bool on_call_stop(Thread&);
+    void on_event_stop(Thread&);
+
+private:
+    bool has_remote_processes();
+    bool needs_watch(Process&);
+    void watch(Process&);
+    void stop_threads(Process&, HomeTid except = {});
+    void tell_tripwires(Thread&, const user_regs_struct&);
+    bool arm_tripwires(Thread&, const user_regs_struct&);
+    void erase_on_node(HomePid child);
+
+    Link& link_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    NodeSession& session_;
+
+    ProgramTraits traits_;
+    ProcReaders readers_;
+    std::set<HomePid> parents_;  // A child of theirs has left home.
+    std::set<HomeTid> arming_;   // They have been interrupted to be watched, and have not stopped yet.
+    double remote_until_ = 0;    // It is 0 while the job has no figures on nodes.
+};
+
+}  // namespace omx

@@ -1,0 +1,42 @@
+// A command's side of a supervisor's control socket: reaching it, and listing the processes of jobs.
+#pragma once
+#include <map>
+#include "protocol/recovery/messages.h"
+#include "protocol/transport/link.h"
+#include "supervisor/links/control/job_status.h"
+
+namespace omx {
+
+constexpr std::chrono::seconds kListingPatience{2};
+
+struct SupervisorPeer {
+    std::unique_ptr<Link> link;
+    uid_t user = 0;
+};
+Result<SupervisorPeer> reach_supervisor(pid_t supervisor, Loop& loop);
+
+struct JobListing {
+    pid_t supervisor = 0;
+    std::vector<PlacedFrame> processes;                          // Only those that this supervisor may speak for.
+    std::map<HomePid, checkpoint::ProtectionStatus> protection;  // None of untraced ones, or from release 0.2.0.
+    bool silent = false;                                         // It has not finished its answer in time.
+    double answered_at = 0;
+    uid_t user = 0;
+    JobStatus job;  // Its id is empty if the supervisor has not told it.
+
+    [[nodiscard]] std::optional<checkpoint::ProtectionStatus> protection_of(HomePid pid) const {
+        auto found = protection.find(pid);
+        return found == protection.end() ? std::nullopt : std::optional(found->second);
+    }
+};
+// Asks all at once and waits until the deadline. There is one listing for each, which is empty if that supervisor
+// has exited or refuses.
+std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Loop& loop,
+                                  std::chrono::steady_clock::time_point deadline = std::chrono::steady_clock::now() +
+                                                                                   kListingPatience,
+                                  JobRequest = JobRequest::none);
+
+// What the kernel shows of why a supervisor does not get on, and the remedy if there is one.
+std::string why_silent(pid_t supervisor);
+
+}  // namespace omx

@@ -1,0 +1,112 @@
+#include "supervisor/links/control/control_socket.h"
+
+#include <sys/socket.h>
+#include <sys/un.h>
+
+#include <algorithm>
+#include <charconv>
+#include <random>
+#include <set>
+#include <sstream>
+
+#include "loader/os/cpu_usage.h"
+
+namespace omx {
+namespace {
+
+constexpr std::string_view kPrefix = "omxsup/";
+
+// The listener's pid alone proves nothing: its socket can outlive it, until a supervisor gets the same pid.
+Result<ControlConnection> connect_by_name(const std::string& name, pid_t supervisor) {
+    auto socket = abstract_socket(name, connect);
+    if (!socket) return std::unexpected(socket.error());
+    ucred peer{};
+    socklen_t size = sizeof peer;
+    if (getsockopt(socket->get(), SOL_SOCKET, SO_PEERCRED, &peer, &size) < 0) return fail_errno(name);
+    auto users = users_of(HomePid(supervisor));
+    if (peer.pid != supervisor || !users || peer.uid != users->effective)
+        return fail(fmt::format("its socket name {} is taken by process {} of user {}", name, peer.pid, peer.uid));
+    return ControlConnection{std::move(*socket), peer.uid};
+}
+
+}  // namespace
+
+Result<UniqueFd> abstract_socket(const std::string& name, int (*attach)(int, const sockaddr*, socklen_t)) {
+    sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
+    auto length = name.copy(address.sun_path + 1, sizeof address.sun_path - 1);
+    auto size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + 1 + length);
+    UniqueFd socket(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+    if (!socket || attach(socket.get(), reinterpret_cast<const sockaddr*>(&address), size) < 0) return fail_errno(name);
+    return socket;
+}
+
+std::set<std::string> abstract_names(std::string_view prefix) {
+    std::set<std::string> names;  // Each accepted connection repeats its listener's name.
+    std::istringstream sockets(read_proc_file("/proc/net/unix"));
+    auto marker = fmt::format(" @{}", prefix);
+    for (std::string line; std::getline(sockets, line);)
+        if (auto at = line.find(marker); at != std::string::npos) names.insert(line.substr(at + 2));
+    return names;
+}
+
+Result<UniqueFd> bind_control_socket(HomePid resident) {
+    auto name = fmt::format("{}{}", kPrefix, getpid());
+    if (resident.value) name += fmt::format("/{}", resident.value);
+    auto socket = abstract_socket(name, bind);
+    if (socket || socket.error().code != EADDRINUSE) return socket;
+    std::random_device random;
+    return abstract_socket(fmt::format("{}-{}", name, std::uniform_int_distribution<uint64_t>()(random)), bind);
+}
+
+std::vector<ControlName> control_names() {
+    std::vector<ControlName> names;
+    for (const auto& text : abstract_names(kPrefix)) {
+        ControlName name{.text = text};
+        const char* end = text.data() + text.size();
+        const char* next = std::from_chars(text.data() + kPrefix.size(), end, name.supervisor).ptr;
+        if (next != end && *next == '/') next = std::from_chars(next + 1, end, name.resident.value).ptr;
+        if (name.supervisor > 0 && (next == end || *next == '-')) names.push_back(std::move(name));
+    }
+    return names;
+}
+
+std::vector<pid_t> find_supervisors(std::span<const HomePid> residents) {
+    std::set<pid_t> found;
+    for (const auto& name : control_names())
+        if (residents.empty() ? name.resident.value == 0 : std::ranges::count(residents, name.resident) > 0)
+            found.insert(name.supervisor);
+    return {found.begin(), found.end()};
+}
+
+Result<ControlConnection> connect_to_supervisor(pid_t supervisor) {
+    auto usual = fmt::format("{}{}", kPrefix, supervisor);
+    auto connection = connect_by_name(usual, supervisor);
+    if (connection) return connection;
+    for (const auto& name : control_names()) {
+        if (!name.text.starts_with(usual + "-")) continue;
+        if (auto other = connect_by_name(name.text, supervisor)) return other;
+    }
+    auto& error = connection.error();
+    error.what = fmt::format("supervisor {} can't be asked: {}", supervisor, error.what);
+    return connection;
+}
+
+std::optional<ProcessUsers> users_of(HomePid pid) {
+    constexpr std::string_view kField = "\nUid:";
+    auto status = read_proc_file(fmt::format("/proc/{}/status", pid.value));
+    auto at = status.find(kField);
+    if (at == std::string::npos) return std::nullopt;
+    std::istringstream ids(status.substr(at + kField.size()));
+    ProcessUsers users;
+    return ids >> users.real >> users.effective ? std::optional(users) : std::nullopt;
+}
+
+bool is_trusted_user(uid_t user) { return user == geteuid() || user == 0; }
+
+bool may_speak_for(uid_t user, HomePid pid) {
+    if (is_trusted_user(user)) return true;
+    auto users = users_of(pid);
+    return users && users->real == user && users->effective == user;
+}
+
+}  // namespace omx

@@ -1,0 +1,51 @@
+// What a command asks a supervisor about its job, and the answer (docs/internals/jobs.md).
+#pragma once
+#include "protocol/wire/frames.h"
+#include "supervisor/base/counters/job_identity.h"
+#include "supervisor/base/counters/job_tally.h"
+
+namespace omx {
+
+// It stands in place of the pid in a request for the list, where supervisors before release 0.4 ignore it. A change of
+// the answer's encoding needs new numbers.
+enum class JobRequest : uint8_t {
+    none,
+    identify,  // A `library` frame with a JobStatus precedes the list.
+    describe,  // The same, with `totals` and `guests`.
+    cancel,    // The job is recorded as cancelled. There is no list.
+    kill,      // The same, and the supervisor kills each process that it has or gets.
+    // The steps of a save (supervisor/saving/freeze/freeze_requests.h).
+    gather,
+    freeze,
+    dump,
+    end_saved,
+};
+
+inline JobRequest job_request_in(const AskFrame& ask) {
+    bool is_one =
+        ask.wish == Wish::list && ask.pid.value > 0 && ask.pid.value <= std::to_underlying(JobRequest::end_saved);
+    return is_one ? static_cast<JobRequest>(ask.pid.value) : JobRequest::none;
+}
+
+// Only the node knows what a guest has used in its present stay.
+struct OpenStay {
+    HomePid pid;
+    float earlier_cpu_s = 0;
+    uint64_t calls = 0;
+    OMX_FIELDS(pid, earlier_cpu_s, calls)
+};
+
+struct JobStatus {
+    JobIdentity identity;
+    bool is_leader = false;
+    JobTally tally;
+    std::vector<HomePid> waiting;  // In the queue.
+    Bytes totals;                  // Of a JobSummary. Those of a job's supervisors add up.
+    std::vector<OpenStay> guests;
+    uint32_t node_cpus = 0;
+    OMX_FIELDS(identity, is_leader, tally, waiting, totals, guests, node_cpus)
+
+    void encode(Writer& out) const { codec::put(out, *this); }
+};
+
+}  // namespace omx

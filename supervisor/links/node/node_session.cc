@@ -1,0 +1,187 @@
+#include "supervisor/links/node/node_session.h"
+
+#include <sys/socket.h>
+#include <fmt/ranges.h>
+#include <poll.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+
+#include "protocol/base/kernel_abi.h"
+#include "supervisor/base/options/job_setup.h"
+#include "supervisor/base/os/home_clocks.h"
+#include "supervisor/links/node/job_report.h"
+#include "supervisor/process/records/process_table.h"
+
+namespace omx {
+
+void NodeSession::prepare_to_rejoin() {
+    revocation_.start();
+    silence_.reset();
+    if (setup_.grace.count() == 0) return;
+    reconnection_.emplace(
+        loop_, link_, setup_.token, setup_.patience_s, std::bind_front(&NodeSession::go_on_over, this),
+        [this] { link_lost(*broken_); }, [this] { return finder_.can_look() && !hooks_.can_recover(); });
+    addresses_.emplace(loop_, [this] { look_at_address(); });
+    finder_.start();
+}
+
+void NodeSession::link_broke(const Error& why) {
+    bool is_idle = !setup_.daemon.empty() && !setup_.is_bound_to_node && table_.processes().empty();
+    if (!reconnection_ || why.code != ECONNRESET || is_idle) return link_lost(why);
+    broken_ = why;
+    loop_.unwatch_readable(link_.fd());
+    silence_.expect_answer();
+    report_.tell_person(fmt::format("the link to node {} is broken ({}): trying for {} s to join it anew", setup_.node_name,
+                            why.what, setup_.grace.count()));
+    reconnection_->begin(link_, setup_.grace);
+}
+
+void NodeSession::go_on_over(std::unique_ptr<Channel> channel, uint64_t frames_there) {
+    if (!link_up_) return;
+    auto goes_on = link_.resume(std::move(channel), frames_there);
+    if (!goes_on) return link_lost(goes_on.error());
+    broken_.reset();
+    has_told_of_silence_ = false;
+    silence_.on_reconnection();
+    finder_.start();
+    loop_.watch_readable(link_.fd(), [this] { hooks_.hear_link(); });
+    report_.tell_person(fmt::format("the link to node {} is back", setup_.node_name));
+}
+
+void NodeSession::go_down(const std::string& last_words) {
+    link_up_ = false;
+    line_of_each_ = last_words;
+    loop_.unwatch_readable(link_.fd());
+    silence_.reset();
+}
+
+SilenceWatch::Hooks NodeSession::silence_hooks() {
+    auto on_silence = [this](std::chrono::milliseconds length) {
+        constexpr std::chrono::seconds kWorthTelling{3}, kLongestWithCheckpoints{10};
+        hooks_.on_silence();
+        bool is_refused = broken_ && reconnection_ && reconnection_->was_refused();
+        if ((length >= kLongestWithCheckpoints || is_refused) && link_up_ && hooks_.can_recover()) return give_up(length);
+        if (length >= kWorthTelling && !has_told_of_silence_) tell_what_waits();
+    };
+    auto on_end = [this] {
+        if (std::exchange(has_told_of_silence_, false))
+            report_.tell_person(fmt::format("node {} answers again", setup_.node_name));
+    };
+    return {[this] { return interest_in_node(); }, [this] { return is_broken(); }, on_silence, on_end};
+}
+
+// Without a signal that waits, only somebody at a terminal would be told of a silence.
+SilenceWatch::Interest NodeSession::interest_in_node() const {
+    using enum SilenceWatch::Interest;
+    if (!link_up_) return none;
+    auto is_signalled = [](const auto& each) {
+        const auto& p = *each.second;
+        return p.state.has_guest() &&
+               (p.state.is_held_at_exec() || p.state.is_kill_sent() || p.state.is_core_signal_sent() ||
+                p.state.holds_threads() || p.signals_on_their_way);
+    };
+    if (broken_ || std::ranges::any_of(table_.processes(), is_signalled)) return urgent;
+    if (hooks_.can_recover()) return occasional;
+    if (!isatty(setup_.messages.get())) return none;
+    return table_.count_away() > 0 ? occasional : latent;
+}
+
+// A node that was only cut off finds the end of the job behind what it has missed, and ends its guests.
+void NodeSession::give_up(std::chrono::milliseconds silence) {
+    if (!broken_) link_.send(FrameType::over, 0, View());
+    shutdown(link_.fd(), SHUT_WR);
+    reconnection_.reset();
+    link_lost(broken_.value_or(Error{fmt::format("it has not answered for {} s", silence.count() / 1000)}));
+}
+
+void NodeSession::tell_what_waits() {
+    constexpr size_t kMostNamed = 3;
+    std::map<HomePid, const DeputyProcess*> waiting;
+    for (const auto& [pid, p] : table_.processes())
+        if ((p->state.is_remote() || p->departure || p->homecoming) && !p->state.is_exiting()) waiting[pid] = p.get();
+    if (waiting.empty()) return;
+    std::vector<std::string> names;
+    for (const auto& [pid, p] : waiting)
+        if (names.size() < kMostNamed) names.push_back(fmt::format("{} ({})", pid.value, command_line_of(*p)));
+    if (waiting.size() > kMostNamed) names.push_back(fmt::format("and {} more", waiting.size() - kMostNamed));
+    has_told_of_silence_ = true;
+    report_.tell_person(fmt::format("node {} does not answer; waiting for process{} {}. Signals that a program handles "
+                                    "wait too, but ^Z and kill -9 work",
+                                    setup_.node_name, waiting.size() > 1 ? "es" : "", fmt::join(names, ", ")));
+}
+
+bool NodeSession::leads_to(const std::string& address) const {
+    return link_up_ && (address == setup_.node_address || address == peer_address(link_.fd()).value_or(""));
+}
+
+void NodeSession::close_link() {
+    reconnection_.reset();
+    addresses_.reset();
+    report_.add_former_link(link_);
+    Link none(plain_channel(UniqueFd()), loop_);
+    link_.swap(none);
+}
+
+// Without the address that it speaks from the connection is dead; TCP would take minutes to find that out.
+void NodeSession::look_at_address() {
+    if (link_up_ && !broken_ && !has_its_address(link_.fd()))
+        link_broke({"the address of this end is gone", ECONNRESET});
+}
+
+void NodeSession::on_node_found(const Endpoint& at) {
+    if (!link_up_ || !reconnection_) return;
+    reconnection_->also_try(at);
+    if (!broken_) link_broke({"the node has another address now", ECONNRESET});
+}
+
+void NodeSession::on_clock_ask(const ClockAsk& ask) {
+    link_.send(FrameType::clock, 0, home_clocks(ask.asked));
+    hooks_.on_load(ask.at_work);
+}
+
+// A guest's clock must follow when somebody sets ours, also a guest that waits for nothing else.
+void NodeSession::watch_clocks() {
+    constexpr time_t kNever = 9'000'000'000;
+    auto arm = [this] {
+        itimerspec never{{}, {kNever, 0}};
+        timerfd_settime(clock_set_.get(), TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET, &never, nullptr);
+    };
+    clock_set_.reset(timerfd_create(CLOCK_REALTIME, TFD_NONBLOCK | TFD_CLOEXEC));
+    if (!clock_set_) return;
+    arm();
+    loop_.watch_readable(clock_set_.get(), [this, arm] {
+        uint64_t unused;
+        if (read(clock_set_.get(), &unused, sizeof unused) < 0 && errno == ECANCELED) tell_clocks();
+        arm();
+    });
+}
+
+// The node asks then, and so learns how its clock and ours have moved against each other.
+void NodeSession::tell_clocks() {
+    clocks_told_ = Spinner::Clock::now();
+    if (link_up_) link_.send(FrameType::clock, 0, home_clocks(0));
+}
+
+void NodeSession::link_lost(const Error& why) {
+    hooks_.end_job("", fmt::format("lost the link to node {}: {}", setup_.node_name, why.what));
+}
+
+// The node takes up more than it may (job_limits.h). There may be thousands of processes by now: it is said once.
+void NodeSession::too_much(std::string_view limit, uint64_t most, std::string_view what) {
+    hooks_.end_job(fmt::format("node {} asks for too much: more than {} {} (--limit {}=N allows it more)", setup_.node_name,
+                        most, what, limit),
+            "");
+}
+
+// The node measures the way by asking for our clocks, and for that each answer must come at once. Until its first image
+// it has nothing else to do, and until our command is exec'ed nor have we.
+void NodeSession::answer_first_questions(int fd, const std::function<bool()>& hear, int questions) {
+    constexpr auto kLongest = std::chrono::milliseconds(2);
+    constexpr int kPatienceMs = 1;
+    auto since = Spinner::Clock::now();
+    pollfd link{fd, POLLIN, 0};
+    for (int i = 0; i < questions && Spinner::Clock::now() - since < kLongest; i++)
+        if (!spinner_.wait(hear) && (poll(&link, 1, kPatienceMs) != 1 || !hear())) return;
+}
+
+}  // namespace omx

@@ -1,0 +1,100 @@
+// Owns the state of the link to the job's node (up, silent, broken or down), its reconnection and the clock
+// synchronisation. link_lost and too_much end the job at once, so a DeputyThread may be gone when they return. It calls
+// higher layers only through its hooks.
+#pragma once
+#include <functional>
+#include <optional>
+
+#include "protocol/event/spin.h"
+#include "protocol/transport/link.h"
+#include "supervisor/links/node/node_finder.h"
+#include "supervisor/links/node/reconnection.h"
+#include "supervisor/links/node/revocation_watch.h"
+#include "supervisor/links/node/silence_watch.h"
+
+namespace omx {
+
+class JobReport;
+struct JobSetup;
+class ProcessTable;
+
+class NodeSession {
+public:
+    struct Hooks {
+        std::function<void(const std::string& line, const std::string& line_of_each)> end_job;
+        std::function<bool()> hear_link;
+        // Called several times a second while the node does not answer.
+        std::function<void()> on_silence = [] {};
+        // The node has said how many threads it has that are runnable.
+        std::function<void(unsigned)> on_load = [](unsigned) {};
+        // Whether giving the node up would cost only work, and no process.
+        std::function<bool()> can_recover = [] { return false; };
+    };
+
+    NodeSession(const JobSetup& setup, Loop& loop, Link& link, Spinner& spinner, ProcessTable& table, JobReport& report,
+                Hooks hooks)
+        : setup_(setup),
+          loop_(loop),
+          link_(link),
+          spinner_(spinner),
+          table_(table),
+          report_(report),
+          hooks_(std::move(hooks)) {}
+
+    void answer_first_questions(int link, const std::function<bool()>& hear, int questions);
+    void on_clock_ask(const ClockAsk&);
+    void watch_clocks();
+    void tell_clocks();
+    void link_lost(const Error&);
+    void link_broke(const Error&);
+    void prepare_to_rejoin();
+    void too_much(std::string_view limit, uint64_t most, std::string_view what);
+    // The link is given up for good. Processes that are on the node end with `last_words`.
+    void go_down(const std::string& last_words);
+    // Only after go_down.
+    void close_link();
+    bool is_up() const { return link_up_; }
+    // The address is as it was given, or in numbers.
+    bool leads_to(const std::string& address) const;
+    bool is_broken() const { return broken_.has_value(); }
+    SilenceWatch& silence() { return silence_; }
+    const std::string& last_words() const { return line_of_each_; }
+    // For a query about /proc. The lower half is free for the id of the thread that asks.
+    uint64_t new_query_id() { return ++last_query_ << 32; }
+    void tell_clocks_every(Spinner::Clock::duration period) {
+        if (Spinner::Clock::now() - clocks_told_ > period) tell_clocks();
+    }
+
+private:
+    void go_on_over(std::unique_ptr<Channel>, uint64_t frames_there);
+    void look_at_address();
+    void on_node_found(const Endpoint&);
+    SilenceWatch::Hooks silence_hooks();
+    SilenceWatch::Interest interest_in_node() const;
+    void tell_what_waits();
+    void give_up(std::chrono::milliseconds silence);
+
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Spinner& spinner_;
+    ProcessTable& table_;
+    JobReport& report_;
+    Hooks hooks_;
+
+    bool link_up_ = link_.fd() >= 0;  // Also while it is broken.
+    std::optional<Error> broken_;     // Why its connection has ended, until it is reconnected.
+    std::optional<Reconnection> reconnection_;
+    std::optional<AddressWatch> addresses_;
+    RevocationWatch revocation_{loop_, link_, [this] { link_lost({"it has been removed from the cluster"}); }};
+    NodeFinder finder_{loop_, link_, {[this] { return is_broken(); }, [this](auto& at) { on_node_found(at); }}};
+    SilenceWatch silence_{loop_, link_, silence_hooks()};
+    bool has_told_of_silence_ = false;
+    std::string line_of_each_;
+    Spinner::Clock::time_point clocks_told_ = Spinner::Clock::now();
+    UniqueFd clock_set_;  // Readable when CLOCK_REALTIME has been set.
+    uint64_t last_query_ = 0;
+    Bytes scratch_;
+};
+
+}  // namespace omx

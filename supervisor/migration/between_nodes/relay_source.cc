@@ -1,0 +1,352 @@
+#include "supervisor/migration/between_nodes/relay_source.h"
+
+#include "loader/image/hard_limits.h"
+#include "loader/image/remote_regions.h"
+#include "loader/os/mount_kinds.h"
+#include "protocol/base/present.h"
+#include "protocol/security/route_messages.h"
+#include "protocol/syscalls/judges.h"
+#include "protocol/transport/tunnel_address.h"
+#include "supervisor/base/counters/stats.h"
+#include "supervisor/base/options/job_setup.h"
+#include "supervisor/checkpoints/families/migrants.h"
+#include "supervisor/checkpoints/guard/protections.h"
+#include "supervisor/files/contents/file_server.h"
+#include "supervisor/forwarding/syscalls/left_calls.h"
+#include "supervisor/lifecycle/detach/detacher.h"
+#include "supervisor/links/control/migration_requests.h"
+#include "supervisor/links/group/supervisor_group.h"
+#include "supervisor/links/node/node_session.h"
+#include "supervisor/migration/between_nodes/deputy_handovers.h"
+#include "supervisor/migration/between_nodes/relayed_files.h"
+#include "supervisor/migration/to_home/incoming_migration.h"
+#include "supervisor/migration/to_node/outgoing_migration.h"
+#include "supervisor/process/records/migration_registry.h"
+#include "supervisor/process/records/process_table.h"
+#include "supervisor/process/tracing/deputy_injector.h"
+#include "supervisor/programs/policy/job_policy.h"
+
+namespace omx {
+namespace {
+
+constexpr off_t kPrefetchedBytes = 128 << 20;  // Of a bigger file the node fetches what is touched.
+// Of pages that wait for the target.
+constexpr size_t kPauseAboveBytes = 4 << 20, kResumeBelowBytes = 2 << 20, kMostQueuedBytes = 64 << 20;
+constexpr double kLongestStallS = 30;
+constexpr const char* kTargetStalls = "the next node does not take its memory";
+
+void send_route(Link& link, const route::Message& message) {
+    Bytes body;
+    codec::append(body, message);
+    link.send(FrameType::route, 0, View(body));
+}
+
+}  // namespace
+
+RelaySource::Relay* RelaySource::find(HomePid pid) {
+    auto found = relays_.find(pid);
+    return found == relays_.end() ? nullptr : &found->second;
+}
+
+std::string RelaySource::begin(Process& p, NodeSpec node) {
+    auto answer = find(p.pid) ? Permission::moving : p.may_begin(Operation::relay);
+    if (is_refusal(answer)) return std::string(explain(answer));
+    if (session_.is_broken()) return "the link to its node is broken";
+    // It gets a new checkpoint when it leaves home again, and is protected all the way.
+    if (const auto* guest = protections_.find(p.pid); guest && guest->mode == RecoverMode::always)
+        return "it must always be recoverable";
+    if (auto may = may_leave(p.pid, true); !may) return may.error().what;
+    node.allows_richer_cpus |= setup_.allows_richer_cpus;
+    p.state.set_goal(Goal::other_node);
+    relays_[p.pid] = {.pid = p.pid, .request = group_.find_node(node, kind_of_migrant(p))};
+    return {};
+}
+
+void RelaySource::on_found(const NodeFound& found) {
+    auto at = std::ranges::find(relays_, found.request, [](const auto& each) { return each.second.request; });
+    if (at == relays_.end()) return;
+    auto pid = at->first;
+    if (!found.error.empty()) return abort(pid, found.error);
+    if (found.supervisor == group_.id()) return abort(pid, "it is on that node already");
+    auto connection = group_.connect(found.supervisor, pid);
+    if (!connection) return abort(pid, connection.error().what);
+    at->second.target = found.supervisor;
+    at->second.stage = Relay::Stage::preparing;
+    at->second.channel =
+        std::make_unique<RelayChannel>(std::move(*connection), loop_, [this, pid] { hear_target(pid); });
+}
+
+void RelaySource::abort(HomePid pid, const Reason& why) {
+    auto relay = relays_.extract(pid);
+    if (!relay) return;
+    pause(relay.mapped(), false);
+    const auto* p = table_.process(pid);
+    if (p && !p->homecoming && !relay.mapped().rooms.empty())
+        link_.send(FrameType::expected, 0, ExpectedFrame{pid, false});
+    report_failure(pid, why);
+}
+
+// A guest that is still being dumped stays when its image has come.
+void RelaySource::report_failure(HomePid pid, const Reason& why) {
+    requests_.end_relay(pid, {.step = MovedFrame::Step::failed, .text = why.text});
+    auto* p = table_.process(pid);
+    if (!p) return;
+    if (setup_.node_features.has(Feature::peer_links)) send_route(link_, route::Close{pid});
+    if (p->state.goal() == Goal::other_node) p->state.set_goal(Goal::none);
+    if (why.cause == Cause::hard_limit) p->why = why.with_prefix("it can't go to another node: ");
+    const auto* h = p->homecoming.get();
+    if (h && h->is_relay() && h->image && h->state.phase() != MigrationPhase::aborting) incoming_.abort(*p, why);
+}
+
+void RelaySource::join(MigrationRegistry& registry) {
+    auto resume = [this](Process& p, Resumption how) {
+        // A checkpoint ends in the same way, but leaves the goal alone.
+        if (how == Resumption::stayed_on_node && p.state.goal() == Goal::none) abort(p.pid, Reason(p.why));
+    };
+    auto forget = [this](Process& p, ProgramEnd end) {
+        // Pre-copied memory and a sent image are the old program's.
+        const auto* relay = find(p.pid);
+        bool has_begun = relay && (!relay->rooms.empty() || !relay->state.threads.empty());
+        if (end == ProgramEnd::exec && has_begun) abort(p.pid, "it has executed another program");
+        if (end != ProgramEnd::exit) return;
+        abort(p.pid, "it has ended");
+        // Its deputy may have been in transit.
+        requests_.end_relay(p.pid, {.step = MovedFrame::Step::failed, .text = "it has ended"});
+    };
+    registry.add({.resume = resume, .forget = forget});
+}
+
+// ---- what the target says ----
+
+void RelaySource::hear_target(HomePid pid) {
+    while (auto* relay = find(pid)) {
+        auto frame = relay->channel->link().receive();
+        if (!frame) return abort(pid, "the supervisor for the next node has ended");
+        if (!*frame) return;
+        if (auto fine = on_target_frame(*relay, *table_.process(pid), present(*frame)); !fine)
+            abort(pid, fine.error().what);
+    }
+}
+
+Status RelaySource::on_target_frame(Relay& relay, Process& p, const Frame& frame) {
+    if (frame.type == FrameType::hello) {
+        on_hello(relay, p, frame.body);
+    } else if (frame.type == FrameType::image_done) {
+        auto done = ImageDone::decode(frame.body);
+        if (!done || !done->error.empty()) return fail(done ? done->error : done.error().what);
+        relay.stage = Relay::Stage::arrived;
+    } else if (relay.stage != Relay::Stage::preparing) {
+        link_.send(frame.type, 0, frame.body);
+    } else if (!relay.ticket) {
+        open_route(relay);
+    }
+    return {};
+}
+
+// The next node fetches what the process maps while that still runs.
+void RelaySource::on_hello(Relay& relay, Process& p, View body) {
+    auto& node = relay.node;
+    Parcel(Bytes(body.begin(), body.end())).get(node);
+    auto forbidden = policy_.why_not_to(p, NodeName{node.name, std::string(place_of_address(node.address))});
+    if (!forbidden.empty()) return abort(p.pid, forbidden);
+    if (auto fits = p.cpu_needs.check(node.cpu, setup_.hello.cpu); !fits) return abort(p.pid, fits.error().what);
+    if (auto fits = check_limits(p.pid, node.limits); !fits)
+        return abort(p.pid, {Cause::hard_limit, fits.error().what});
+    std::vector<RelayedFile> files;
+    for (int file : kept_.of(p.pid))
+        if (struct stat facts{}; cached_stat(file, facts) && facts.st_size <= kPrefetchedBytes)
+            files.push_back({readable_file(p.pid, file, file_server_)});
+    auto sent = send_with_files(*relay.channel, files, FrameType::expect, encode_frame(ExpectFrame{p.pid, {}, {}}));
+    if (!sent) abort(p.pid, sent.error().what);
+}
+
+// Without a peer link the pages pass through home.
+void RelaySource::open_route(Relay& relay) {
+    bool is_possible = setup_.node_features.has(Feature::peer_links) && relay.node.features.has(Feature::peer_links);
+    auto ticket = is_possible ? PeerTicket::make() : fail("");
+    if (!ticket) return on_prepared(relay);
+    relay.ticket = ticket->id;
+    send_route(relay.channel->link(), route::Accept{relay.pid, *ticket});
+    send_route(link_, route::Connect{relay.pid, *ticket, {relay.node.address, relay.node.token}});
+}
+
+void RelaySource::on_prepared(Relay& relay) {
+    relay.stage = Relay::Stage::moving;
+    table_.process(relay.pid)->state.ask(Next::pursue_goal);
+}
+
+void RelaySource::freeze_if_ready(Process& p) {
+    const auto* relay = find(p.pid);
+    if (relay && relay->stage == Relay::Stage::moving && p.may_begin(Operation::relay) == Permission::yes)
+        link_.send(FrameType::come, 0, ComeFrame{p.pid, std::string(kMovesOn)});
+}
+
+// ---- what the node says ----
+
+bool RelaySource::intercepts(const Frame& frame) {
+    using enum FrameType;
+    constexpr std::array kAboutRelays{leave, neighboured, passed, expect, to_come, pages_ahead, pages};
+    if (relays_.empty() || !std::ranges::count(kAboutRelays, frame.type)) return false;
+    auto pid = Reader(frame.body).get<HomePid>();
+    auto* relay = find(pid);
+    if (!relay) return false;
+    if (frame.type == leave) {
+        if (auto why = LeaveFrame::decode(frame.body); why && !leaves_alone(why->reason)) abort(pid, why->reason);
+        return false;
+    }
+    if (frame.type == neighboured && relay->stage == Relay::Stage::preparing && relay->ticket == frame.id)
+        on_prepared(*relay);
+    if (frame.type == neighboured || relay->stage < Relay::Stage::moving) return false;
+    if (frame.type == passed) {
+        relay->bytes = PassedFrame::decode(frame.body).value_or(PassedFrame()).bytes;
+        relay->progress_at = monotonic_seconds();
+    } else if (frame.type == expect) {
+        relay->rooms = ExpectFrame::decode(frame.body).value_or(ExpectFrame()).rooms;
+        if (auto sent = send_with_files(*relay->channel, {}, expect, frame.body); !sent) abort(pid, sent.error().what);
+    } else {
+        pass_pages(*relay, frame);
+    }
+    return true;
+}
+
+void RelaySource::pass_pages(Relay& relay, const Frame& frame) {
+    constexpr int kPatienceMs = 1000;
+    auto& target = relay.channel->link();
+    // A malformed frame would end the link of the next node, and so its other guests.
+    auto pages = frame.type == FrameType::to_come ? PagesFrame() : PagesFrame::decode(frame.body);
+    if (!pages || (frame.type == FrameType::to_come && !ToComeFrame::decode(frame.body)))
+        return session_.link_lost({fmt::format("the node sent a {} frame that makes no sense", name(frame.type))});
+    // These are left over from a relay that was aborted.
+    if (frame.type == FrameType::pages ? relay.state.threads.empty() : relay.rooms.empty()) return;
+    relay.bytes += pages->data.size();
+    relay.progress_at = monotonic_seconds();
+    target.send(frame.type, 0, frame.body);
+    if (target.queued_bytes() <= kPauseAboveBytes) return;
+    bool can_pause = setup_.node_features.has(Feature::pacing);
+    if (can_pause) pause(relay, true);
+    // An older node slows down only while its whole link is not read.
+    if (can_pause && target.queued_bytes() <= kMostQueuedBytes) return;
+    if (!target.flush(kPatienceMs)) abort(relay.pid, kTargetStalls);
+}
+
+void RelaySource::pause(Relay& relay, bool is_paused) {
+    if (std::exchange(relay.is_paused, is_paused) == is_paused) return;
+    relay.progress_at = monotonic_seconds();
+    if (session_.is_up()) link_.send(FrameType::pace, is_paused, KillFrame{relay.pid});
+}
+
+// ---- the image ----
+
+void RelaySource::on_image(Process& p, const HomecomingFrame& frame) {
+    const auto* relay = find(p.pid);
+    // The node may have frozen it for a relay that was aborted meanwhile.
+    if (relay && relay->stage == Relay::Stage::moving && lie_in(relay->rooms, frame.in_place))
+        return incoming_.on_image(p, frame, relay->rooms);
+    incoming_.abort(p, Cause::called_off);
+}
+
+// The result of a call that can be left, or that ends soon, belongs in the image.
+void RelaySource::go_on(Process& p) {
+    auto lead = incoming_.find_lead(p);
+    auto ends_soon = [](auto& each) {
+        const auto& t = *each.second;
+        return t.call.runs_guest_call() &&
+               (may_be_left(t) || !may_block(t.call.active()->call.nr, t.call.active()->call.guest));
+    };
+    if (!lead || !find(p.pid) || std::ranges::any_of(p.threads, ends_soon)) return;
+    if (auto may = may_pass_deputy(p, table_.count_away() > 1); !may || !*lead)
+        return abort(p.pid, may ? "its threads are busy" : may.error().what);
+    auto& h = *p.homecoming;
+    h.state.advance(MigrationPhase::mapping);
+    h.lead = (*lead)->tid;
+    incoming_.plan_actions(p);
+    plan_questions(p, group_.leader());
+    run_errands(*find(p.pid), p);
+}
+
+void RelaySource::on_errand_done(Process& p) {
+    auto* relay = find(p.pid);
+    if (!relay || p.homecoming->state.phase() != MigrationPhase::mapping) return;
+    auto done = errand_done(*p.threads.at(p.homecoming->lead));
+    done ? run_errands(*relay, p) : abort(p.pid, done.error().what);
+}
+
+void RelaySource::run_errands(Relay& relay, Process& p) {
+    auto is_posted = injector_.next_errand(*p.threads.at(p.homecoming->lead), p.homecoming->work);
+    auto fine = !is_posted ? std::unexpected(is_posted.error()) : *is_posted ? Status() : send_image(relay, p);
+    if (!fine) abort(p.pid, fine.error().what);
+}
+
+Status RelaySource::send_image(Relay& relay, Process& p) {
+    auto& h = *p.homecoming;
+    if (!shared_.used_by(p.pid, h.lead).empty() || !kept_.may_pass_copies_on(p.pid))
+        return fail("it has mapped a file shared");
+    auto image = image_for_next_node(p, relay.state);
+    if (!image) return std::unexpected(image.error());
+    std::vector<RelayedFile> files;
+    for (const auto& key : image->files) {
+        auto& relayed = files.emplace_back();
+        if (key.device == 0 || (is_remote(key) && relay.node.features.has(Feature::remote_memory))) continue;
+        if (int file = kept_.find(p.pid, key); file >= 0)
+            relayed = {readable_file(p.pid, file, file_server_), kept_.watch_of(p.pid, key)};
+        if (!relayed.file) return fail("a file that it maps can't be opened any more");
+    }
+    auto body = encode_frame(*image);
+    if (body.size() > kMaxFrameBytes / 2) return fail("its memory has too many pieces");
+    h.state.advance(MigrationPhase::transferring);
+    relay.progress_at = monotonic_seconds();
+    relay.channel->link().send(FrameType::used, 0, UsedFrame{p.pid, p.used});
+    ArrivalFrame arrival{.pid = p.pid, .monotonic = h.monotonic, .shared = {}, .in_place = h.in_place, .image = body};
+    return send_with_files(*relay.channel, files, FrameType::arrival, encode_frame(arrival));
+}
+
+// ---- the commit ----
+
+void RelaySource::tend() {
+    std::vector<HomePid> pids;
+    std::ranges::copy(std::views::keys(relays_), std::back_inserter(pids));
+    for (auto pid : pids) {
+        auto* relay = find(pid);
+        if (!relay) continue;
+        auto& p = *table_.process(pid);
+        requests_.tell_how_far(pid, relay->bytes,
+                               p.homecoming ? p.homecoming->stood_still() : std::chrono::nanoseconds());
+        if (relay->is_paused && relay->channel->link().queued_bytes() < kResumeBelowBytes) pause(*relay, false);
+        bool awaits_target = relay->is_paused || !relay->state.threads.empty();
+        if (awaits_target && !stall_timer_.is_set()) stall_timer_.ring_in(std::chrono::seconds(1));
+        auto is_idle = [](auto& t) { return t.second->call.is_idle() && t.second->told.waiting.empty(); };
+        if (!p.state.has_guest() || p.state.is_ending())
+            abort(pid, p.state.is_remote() ? "it has ended" : "it is at home");
+        else if (awaits_target && monotonic_seconds() > relay->progress_at + kLongestStallS)
+            abort(pid, kTargetStalls);
+        else if (relay->stage == Relay::Stage::arrived && std::ranges::all_of(p.threads, is_idle))
+            commit(*relay, p);
+    }
+}
+
+void RelaySource::commit(Relay& relay, Process& p) {
+    auto pid = p.pid;
+    if (p.state.activity() != Activity::relaying || p.homecoming->state.phase() != MigrationPhase::transferring)
+        return abort(pid, Cause::called_off);
+    if (auto may = may_pass_deputy(p, table_.count_away() > 1); !may) return abort(pid, may.error().what);
+    auto on_end = [this, node = relay.node.name, has_rooms = !relay.rooms.empty()](Process& process, bool is_taken) {
+        if (!is_taken && detacher_.is_asked_to_end()) process.state.want_home(Cause::asked);
+        if (!is_taken) return report_failure(process.pid, "the supervisor for the next node has not taken it");
+        stats_.processes.push_back({process.pid.value, process.program, "moved on", node, 0, 0, 0, 0});
+        auto still = std::chrono::duration_cast<std::chrono::microseconds>(process.homecoming->stood_still());
+        requests_.end_relay(process.pid, {.step = MovedFrame::Step::done,
+                                          .bytes = process.homecoming->bytes,
+                                          .still_us = static_cast<uint64_t>(still.count())});
+        // No process returns to an embedded node, or through the same ssh tunnel.
+        const auto& address = setup_.node_address;
+        if (has_rooms && !address.empty() && !is_tunnel_address(address)) hooks_.on_pages_retained();
+    };
+    p.homecoming->bytes = relay.bytes;
+    pause(relay, false);
+    auto channel = [this, pid] { return find(pid) ? find(pid)->channel.get() : nullptr; };
+    if (auto given = handovers_.give(pid, relay.target, channel, relay.state, on_end); !given)
+        return abort(pid, given.error().what);
+    relays_.erase(pid);
+}
+
+}  // namespace omx

@@ -1,0 +1,126 @@
+// Moves guests from this supervisor's node to the node of another supervisor of the job, where a RelayTarget takes
+// them. It owns the relays under way. It may call the services and the core.
+#pragma once
+#include "protocol/event/alarm.h"
+#include "supervisor/links/group/group_messages.h"
+#include "supervisor/migration/between_nodes/relay_channel.h"
+#include "supervisor/migration/between_nodes/relayed_image.h"
+
+namespace omx {
+
+class DeputyHandovers;
+class DeputyInjector;
+class Detacher;
+class FileServer;
+class IncomingMigration;
+class JobPolicy;
+struct JobSetup;
+struct JobStats;
+class MigrationRegistry;
+class MigrationRequests;
+class NodeSession;
+class ProcessTable;
+class Protections;
+class SupervisorGroup;
+
+class RelaySource {
+public:
+    using Process = DeputyProcess;
+    struct Hooks {
+        // The node retains pages of a guest that has left, for as long as the link is open.
+        std::function<void()> on_pages_retained;
+    };
+
+    RelaySource(const JobSetup& setup, Loop& loop, Link& link, SupervisorGroup& group, JobStats& stats,
+                SharedFiles& shared, KeptFiles& kept, ProcessTable& table, JobPolicy& policy, DeputyInjector& injector,
+                NodeSession& session, MigrationRequests& requests, FileServer& file_server, Protections& protections,
+                Detacher& detacher, IncomingMigration& incoming, DeputyHandovers& handovers, Hooks hooks)
+        : setup_(setup),
+          loop_(loop),
+          link_(link),
+          group_(group),
+          stats_(stats),
+          shared_(shared),
+          kept_(kept),
+          table_(table),
+          policy_(policy),
+          injector_(injector),
+          session_(session),
+          requests_(requests),
+          file_server_(file_server),
+          protections_(protections),
+          detacher_(detacher),
+          incoming_(incoming),
+          handovers_(handovers),
+          hooks_(std::move(hooks)) {}
+
+    void join(MigrationRegistry&);
+    // Returns a refusal, or nothing. The outcome goes to the process's requests.
+    std::string begin(Process&, NodeSpec);
+    void on_found(const NodeFound&);
+    // The guest goes on where it is. Without effect if there is no relay, or if its deputy is in transit.
+    void abort(HomePid, const Reason&);
+    // For each frame of the node. True if it has been passed on.
+    bool intercepts(const Frame&);
+    // In each turn of the loop.
+    void tend();
+    [[nodiscard]] bool is_busy() const { return !relays_.empty(); }
+
+    // The steps of the ProcessDriver.
+    void freeze_if_ready(Process&);
+    void on_image(Process&, const HomecomingFrame&);
+    void go_on(Process&);
+    void on_errand_done(Process&);
+
+private:
+    struct Relay {
+        enum class Stage : uint8_t { finding, preparing, moving, arrived };
+        HomePid pid;
+        uint64_t request = 0;
+        Stage stage = Stage::finding;
+        SupervisorId target = kLeader;
+        std::unique_ptr<RelayChannel> channel;
+        RelayNode node;
+        std::vector<Room> rooms;
+        RelayedState state;
+        uint64_t bytes = 0;
+        bool is_paused = false;          // The node holds back its pages.
+        std::optional<uint64_t> ticket;  // Of the peer link that the nodes have been told to open.
+        double progress_at = 0;
+    };
+    Relay* find(HomePid);
+    void hear_target(HomePid);
+    Status on_target_frame(Relay&, Process&, const Frame&);
+    void on_hello(Relay&, Process&, View);
+    void open_route(Relay&);
+    void on_prepared(Relay&);
+    void pass_pages(Relay&, const Frame&);
+    void pause(Relay&, bool is_paused);
+    void run_errands(Relay&, Process&);
+    Status send_image(Relay&, Process&);
+    void commit(Relay&, Process&);
+    void report_failure(HomePid, const Reason&);
+
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    SupervisorGroup& group_;
+    JobStats& stats_;
+    SharedFiles& shared_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    JobPolicy& policy_;
+    DeputyInjector& injector_;
+    NodeSession& session_;
+    MigrationRequests& requests_;
+    FileServer& file_server_;
+    Protections& protections_;
+    Detacher& detacher_;
+    IncomingMigration& incoming_;
+    DeputyHandovers& handovers_;
+    Hooks hooks_;
+    std::map<HomePid, Relay> relays_;
+    Alarm stall_timer_{loop_, [] {}};  // It only wakes the loop.
+};
+
+}  // namespace omx

@@ -1,0 +1,199 @@
+#include "supervisor/migration/to_checkpoint/checkpoint_planner.h"
+
+#include <sys/syscall.h>
+
+#include "protocol/base/monotonic.h"
+#include "supervisor/base/options/job_setup.h"
+#include "supervisor/links/node/job_report.h"
+#include "supervisor/links/node/node_session.h"
+#include "supervisor/migration/to_checkpoint/checkpointer.h"
+#include "supervisor/migration/to_checkpoint/first_checkpoints.h"
+#include "supervisor/process/records/migration_registry.h"
+#include "supervisor/process/records/process_table.h"
+
+namespace omx {
+namespace {
+
+constexpr double kLongestRest = 1, kRetry = 0.1;
+// A checkpoint this short sends too little to matter for the link.
+constexpr double kSmallPause = 0.025;
+// This only brings a checkpoint forward in time. A rollback looks at all inputs.
+constexpr size_t kInputsPerCheck = 64;
+constexpr unsigned kMostMisses = 5, kMostRefusals = 3;
+
+// A young task's first effect and its removal of a file mostly come just before its exit, and a pipe just before a
+// fork. If the task goes on, it gets a checkpoint when its calls pause.
+bool would_be_wasted(const Protection& guest, uint32_t nr) {
+    constexpr double kYoungS = 2;
+    if (monotonic_seconds() - guest.schedule.budget().since() > kYoungS) return false;
+    return (guest.epoch && !guest.epoch->checkpoint.has_pages) || nr == SYS_pipe || nr == SYS_pipe2 || nr == SYS_unlink;
+}
+
+// After each checkpoint a thread sends its call again, with all its data.
+bool has_long_call_under_way(const DeputyProcess& p) {
+    constexpr uint64_t kLongBytes = 1 << 20;
+    return std::ranges::any_of(p.threads, [](const auto& each) {
+        const auto& call = each.second->call;
+        return call.has_guest_call() && call.active()->call.in_bytes > kLongBytes;
+    });
+}
+
+}  // namespace
+
+void CheckpointPlanner::on_schedule_change() {
+    double now = monotonic_seconds(), next = now + kLongestRest;
+    for (const auto& [pid, guest] : protections_.all()) next = std::min(next, guest->schedule.due_at());
+    if (timer_.is_set() && rings_at_ <= std::max(next, now)) return;
+    ring_at(std::max(next, now), now);
+}
+
+void CheckpointPlanner::ring_at(double time, double now) {
+    rings_at_ = time;
+    timer_.ring_in(std::chrono::microseconds(static_cast<int64_t>((time - now) * 1e6) + 1));
+}
+
+void CheckpointPlanner::tick() {
+    if (protections_.all().empty() || !session_.is_up()) return;
+    protections_.expose_intruded();
+    session_.silence().stay_alert();
+    double now = monotonic_seconds(), next = now + kLongestRest;
+    if (now >= next_input_check_) {
+        next_input_check_ = now + kLongestRest / 2;
+        protections_.check_inputs(kInputsPerCheck);
+    }
+    std::vector<HomePid> pids;
+    for (const auto& [pid, guest] : protections_.all()) pids.push_back(pid);
+    for (auto pid : pids)
+        if (auto* guest = protections_.find(pid); guest && table_.process(pid))
+            next = std::min(next, tend(*table_.process(pid), *guest, now));
+    ring_at(next, now);
+}
+
+double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
+    const auto& schedule = guest.schedule;
+    if (removes_secrets(p, guest)) return now;
+    if (checkpointer_.has_client(p.pid)) {
+        if (can_be_asked(p)) first_.finish(p), checkpointer_.start(p, CheckpointPurpose::forced, std::nullopt);
+        return now + kRetry;
+    }
+    bool holds_back = guest.epoch && (!guest.deferred.empty() || !guest.epoch->output.is_empty());
+    if (schedule.due_at() > now && !(holds_back && schedule.has_failed(now))) return schedule.due_at();
+    auto purpose = schedule.purpose();
+    if (guest.mode == RecoverMode::always && (holds_back || !guest.epoch)) {
+        if (!keep_protected(p, guest) && guest.epoch)
+            protections_.expose(p, "it can neither be checkpointed nor come home");
+    } else if (guest.epoch && guest.schedule.waits_for_file(now, guest.epoch->undo.is_rewriting())) {
+        return now + CheckpointSchedule::kQuiet;
+    } else if (checkpointer_.is_busy_with(p.pid) && !guest.epoch) {
+        return now + CheckpointSchedule::kQuiet / 4;  // It is exposed again, or the node may yet decline.
+    } else if (!p.stopped) {
+        start_within_budget(p, guest, purpose);
+    }
+    return now + (purpose == CheckpointPurpose::periodic ? kLongestRest : kRetry);
+}
+
+// True if it has acted, after which the process may be gone.
+bool CheckpointPlanner::removes_secrets(Process& p, Protection& guest) {
+    if (!guest.pages || !can_be_asked(p)) return false;
+    auto live = std::ranges::find_if(p.threads, [](const auto& each) { return !each.second->call.has_ended(); });
+    auto why = live == p.threads.end() ? "" : guest.secrecy.reason(live->first);
+    if (why.empty()) return false;
+    // Its return deletes the checkpoint too, and leaves it protected until then.
+    if (guest.mode == RecoverMode::always && guest.epoch && send_home(p, why)) return true;
+    first_.finish(p);
+    protections_.discard(p, why);
+    return true;
+}
+
+bool CheckpointPlanner::can_be_asked(const Process& p) const {
+    auto recall = recalls_.find(p.pid);
+    return p.may_begin(Operation::checkpoint) == Permission::yes && session_.is_up() && !session_.is_broken() &&
+           !checkpointer_.is_busy_with(p.pid) && (recall == recalls_.end() || !recall->second.is_pending);
+}
+
+bool CheckpointPlanner::start_within_budget(Process& p, Protection& guest, CheckpointPurpose purpose) {
+    if (!setup_.node_features.has(Feature::checkpoints)) return guest.obstacle = kNodeTakesNoCheckpoints, false;
+    if (!can_be_asked(p) || first_.is_storing(p.pid)) return false;
+    double now = monotonic_seconds(), expected = guest.schedule.expected_pause();
+    double at_risk = now - (guest.epoch ? guest.epoch->checkpoint.taken_at : guest.schedule.budget().since());
+    if (expected > kSmallPause && !protections_.ledger().is_link_free(now, at_risk)) return false;
+    auto allowance = guest.schedule.take_turn(purpose, now, protections_.pool());
+    if (!allowance) return false;
+    // A much longer pause than expected is declined and asked for again, so that the link is booked for it first.
+    checkpointer_.start(p, purpose, std::min(*allowance, std::max(3 * expected, 4 * kSmallPause)));
+    return true;
+}
+
+bool CheckpointPlanner::keep_protected(Process& p, Protection& guest) {
+    if (!can_be_asked(p)) return true;
+    double now = monotonic_seconds();
+    if (guest.schedule.has_failed(now) || !setup_.node_features.has(Feature::checkpoints))
+        return send_home(p, guest.obstacle);
+    // If home has no room for it, slow is better than exposed.
+    bool may_come_home = !recalls_.contains(p.pid) || recalls_.at(p.pid).refusals < kMostRefusals;
+    if (p.balanced && may_come_home && guest.schedule.budget().is_mostly_paused(now))
+        return send_home(p, "checkpoints take most of its time");
+    if (guest.schedule.is_in_signal_storm()) return send_home(p, "it gets signals faster than checkpoints");
+    if (guest.schedule.follows_changing_input(now)) return send_home(p, "it reads files that keep changing");
+    first_.finish(p);
+    guest.misses++;
+    checkpointer_.start(p, CheckpointPurpose::forced, std::nullopt);
+    return true;
+}
+
+// Unlike want_home, this does not keep the programs that it starts at home.
+bool CheckpointPlanner::send_home(Process& p, const std::string& why) {
+    auto& recall = recalls_[p.pid];
+    if (recall.refusals >= kMostRefusals) {
+        if (recall.refusals++ == kMostRefusals)
+            report_.say(fmt::format("process {} goes on without protection on node {}: {}, and {}", p.pid.value,
+                                    setup_.node_name, why, p.why.text));
+        return false;
+    }
+    recall.is_pending = true;
+    link_.send(FrameType::come, 0, ComeFrame{p.pid, fmt::format("it must always be recoverable, and {}", why)});
+    return true;
+}
+
+bool CheckpointPlanner::checkpoint_first(Process& p, uint32_t nr, bool is_carriable) {
+    auto& guest = *protections_.find(p.pid);
+    if (guest.mode == RecoverMode::always) {
+        if (can_be_asked(p) && has_long_call_under_way(p))
+            return send_home(p, "each checkpoint would send another thread's long write again");
+        if (!can_be_asked(p) || (is_carriable && guest.misses < kMostMisses)) return keep_protected(p, guest);
+        return send_home(p, fmt::format("no checkpoint can cover its call of {}()", call_name(nr)));
+    }
+    if (!is_carriable || guest.misses >= 2 || has_long_call_under_way(p)) return false;
+    if (checkpointer_.is_busy_with(p.pid)) return checkpointer_.stops(p.pid);
+    if (p.balanced && would_be_wasted(guest, nr)) return false;
+    if (!start_within_budget(p, guest, CheckpointPurpose::before_call)) return false;
+    guest.misses++;
+    return true;
+}
+
+Status CheckpointPlanner::order(Process& p, uint64_t client) {
+    if (!setup_.node_features.has(Feature::checkpoints)) return fail(std::string(kNodeTakesNoCheckpoints));
+    // That may wait for room without a time limit.
+    if (p.state.is_recovering()) return fail("it is being restored from its checkpoint");
+    if (!protections_.find(p.pid)) {
+        p.steering.recover = RecoverMode::automatic;
+        if (protections_.mode_of(p) == RecoverMode::off)
+            return fail("the administrator's policy has recover = \"off\"");
+        protections_.begin_stay(p, RecoverMode::automatic);
+    }
+    checkpointer_.add_client(p.pid, client);
+    tick();
+    return {};
+}
+
+void CheckpointPlanner::join(MigrationRegistry& registry) {
+    auto resume = [this](Process& p, Resumption how) {
+        auto recall = recalls_.find(p.pid);
+        if (recall == recalls_.end()) return;
+        if (how != Resumption::stayed_on_node) return void(recalls_.erase(recall));
+        recall->second.refusals += std::exchange(recall->second.is_pending, false);
+    };
+    registry.add({.resume = resume, .forget = [this](Process& p, ProgramEnd) { recalls_.erase(p.pid); }});
+}
+
+}  // namespace omx

@@ -1,0 +1,67 @@
+// Decides when a guest is checkpointed: by its schedule, before a call that would expose it, or for a command. A guest
+// that must always be protected and cannot be is sent home. It owns the timer, and the list of those that it has sent
+// for. It may call the services and the other core components.
+#pragma once
+#include "protocol/event/alarm.h"
+#include "supervisor/checkpoints/guard/protections.h"
+
+namespace omx {
+
+class Checkpointer;
+class FirstCheckpoints;
+class JobReport;
+class NodeSession;
+
+class CheckpointPlanner {
+public:
+    using Process = DeputyProcess;
+    CheckpointPlanner(const JobSetup& setup, Loop& loop, Link& link, ProcessTable& table, JobReport& report,
+                      NodeSession& session, Protections& protections, FirstCheckpoints& first,
+                      Checkpointer& checkpointer)
+        : setup_(setup),
+          link_(link),
+          table_(table),
+          report_(report),
+          session_(session),
+          protections_(protections),
+          first_(first),
+          checkpointer_(checkpointer),
+          timer_(loop, [this] { tick(); }) {}
+
+    void join(MigrationRegistry&);
+    void on_schedule_change();
+    // As the hook of CallGuard.
+    bool checkpoint_first(Process&, uint32_t nr, bool is_carriable);
+    // For `omxsup checkpoint`. An error is the answer; otherwise the Checkpointer gives it.
+    Status order(Process&, uint64_t client);
+
+private:
+    struct Recall {
+        bool is_pending = false;
+        unsigned refusals = 0;
+    };
+    void ring_at(double time, double now);
+    void tick();
+    // Returns the time of the next look.
+    double tend(Process&, Protection&, double now);
+    bool removes_secrets(Process&, Protection&);
+    [[nodiscard]] bool can_be_asked(const Process&) const;
+    bool start_within_budget(Process&, Protection&, CheckpointPurpose);
+    bool keep_protected(Process&, Protection&);
+    bool send_home(Process&, const std::string& why);
+
+    const JobSetup& setup_;
+    Link& link_;
+    ProcessTable& table_;
+    JobReport& report_;
+    NodeSession& session_;
+    Protections& protections_;
+    FirstCheckpoints& first_;
+    Checkpointer& checkpointer_;
+
+    Alarm timer_;
+    double rings_at_ = 0, next_input_check_ = 0;
+    std::unordered_map<HomePid, Recall> recalls_;
+};
+
+}  // namespace omx

@@ -1,0 +1,57 @@
+// Has deputies do a migration's slow work, such as unmapping old memory, between their guests' calls. It owns the list
+// of deputies with work left. It may call the services and the other core components.
+#pragma once
+#include <vector>
+
+#include "supervisor/process/records/deputies.h"
+
+namespace omx {
+
+class DeputyInjector;
+class IncomingMigration;
+class MigrationRegistry;
+class NodeSession;
+class ProcessTable;
+class SignalRouter;
+class SyscallServer;
+
+class DeferredWork {
+public:
+    using Thread = DeputyThread;
+
+    DeferredWork(Loop& loop, ProcessTable& table, DeputyInjector& injector, NodeSession& session,
+                 SyscallServer& syscalls, SignalRouter& signals, IncomingMigration& incoming)
+        : loop_(loop),
+          table_(table),
+          injector_(injector),
+          session_(session),
+          syscalls_(syscalls),
+          signals_(signals),
+          incoming_(incoming) {}
+
+    void join(MigrationRegistry&);
+    void go_on_emptying(Thread&);
+    void go_on_emptying();
+    void has_errands(HomePid);
+    bool steps_aside(Thread&);
+    void end_remote_wait(HomeTid);
+
+private:
+    void look_at_errands();
+    void takes_up_call(Thread&);
+
+    Loop& loop_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    NodeSession& session_;
+    SyscallServer& syscalls_;
+    SignalRouter& signals_;
+    IncomingMigration& incoming_;
+
+    Alarm errands_look_{loop_, [this] { look_at_errands(); }};
+    std::vector<HomePid> half_empty_;  // Processes whose deputies have work left.
+};
+
+std::vector<SlotOp> emptying(std::vector<AddressRange> kept, const Image&);
+
+}  // namespace omx

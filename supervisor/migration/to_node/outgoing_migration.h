@@ -1,0 +1,130 @@
+// Moves processes from home to the job's node. It owns each Departure and the queue of processes whose pages are sent.
+// It may call the services and the other core components.
+#pragma once
+#include <vector>
+
+#include "supervisor/process/records/deputies.h"
+
+namespace omx {
+
+class DeputyInjector;
+class DeputyMappings;
+class Detacher;
+class FileServer;
+class FirstCheckpoints;
+class InheritedPages;
+struct JobSetup;
+struct JobStats;
+class KeptFiles;
+class MigrationRegistry;
+class MigrationRequests;
+class NodeSession;
+class OldCopies;
+class JobPolicy;
+class ProcessTable;
+class SignalRouter;
+class SyscallServer;
+class ThreadRestorer;
+
+class OutgoingMigration {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+
+    OutgoingMigration(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, PageKeeper& keeper,
+                      ProcessTable& table, InheritedPages& inherited, const MigrationRegistry& registry,
+                      JobPolicy& policy, DeputyInjector& injector, NodeSession& session, OldCopies& old_copies,
+                      MigrationRequests& requests, FileServer& file_server, DeputyMappings& mappings,
+                      SyscallServer& syscalls, SignalRouter& signals, Detacher& detacher, ThreadRestorer& restorer,
+                      FirstCheckpoints& first_checkpoints)
+        : setup_(setup),
+          link_(link),
+          stats_(stats),
+          kept_(kept),
+          keeper_(keeper),
+          table_(table),
+          inherited_(inherited),
+          registry_(registry),
+          policy_(policy),
+          injector_(injector),
+          session_(session),
+          old_copies_(old_copies),
+          requests_(requests),
+          file_server_(file_server),
+          mappings_(mappings),
+          syscalls_(syscalls),
+          signals_(signals),
+          detacher_(detacher),
+          restorer_(restorer),
+          first_checkpoints_(first_checkpoints) {}
+
+    void join(MigrationRegistry&);
+    std::vector<HomePid> who_leaves_with(HomePid) const;
+    std::string send_away(Process&, bool is_new_fork = false);
+    void have_expected(Process&);
+    void rest_to_leave(Thread&);
+    void leave_if_all_rest(Process&);
+    void breaks_away(Process&);
+    void collect_leaving(Thread&);
+    void run_errands(Process&);
+    void on_expected(const ExpectedFrame&);
+    void on_ready(const ReadyFrame&);
+    bool send_pages();
+    void on_held(const HeldFrame&);
+    void watch_memory(Thread& lead, int status);
+    void is_there(Process&);
+    void stay(Process&, Reason);
+    void take_back_lead(Thread&, std::string_view why);
+    bool sends_memory() const { return !sending_.empty(); }
+
+private:
+    void keep_who_shares_files_with(const Process&);
+    std::string_view why_not_now(Process&) const;
+    void announce(Process&, const std::shared_ptr<Company>&);
+    std::vector<Process*> company_of(const Process&);
+    void stop_to_leave(Process&);
+    bool takes_newcomers_along(Process&);
+    Result<bool> trap_action_by_call(Thread& lead, bool sets);
+    Status set_out(Process&);
+    Status take_image(Process&);
+    Result<std::vector<SlotOp>> enter_slots(Process&);
+    Status is_alone(Process&);
+    Departure* awaits_rooms(HomePid, bool node_has_some);
+    void start_precopy(Process&, bool stop_and_copy);
+    void send_ahead(Process&, Result<Precopy>);
+    bool precopy(Process&);
+    void wait_for_turn(Process&);
+    void has_left(Process&);
+    void stay_here(Process&, const Reason&);
+    std::string_view shares_no_more(const Departure&) const;
+
+    const JobSetup& setup_;
+    Link& link_;
+    JobStats& stats_;
+    KeptFiles& kept_;
+    PageKeeper& keeper_;
+    ProcessTable& table_;
+    InheritedPages& inherited_;
+    const MigrationRegistry& registry_;
+    JobPolicy& policy_;
+    DeputyInjector& injector_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    MigrationRequests& requests_;
+    FileServer& file_server_;
+    DeputyMappings& mappings_;
+    SyscallServer& syscalls_;
+    SignalRouter& signals_;
+    Detacher& detacher_;
+    ThreadRestorer& restorer_;
+    FirstCheckpoints& first_checkpoints_;
+
+    // Processes whose memory is being sent.
+    std::vector<HomePid> sending_;
+};
+
+Result<std::vector<SlotOp>> ask_for_actions(DeputyThread& lead);
+void read_actions(DeputyThread& lead, Image&);
+void take_answers(DeputyThread&);
+
+}  // namespace omx

@@ -1,0 +1,58 @@
+#include "supervisor/process/blocked_calls/socket_waits.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/time.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+
+#include "loader/os/local_files.h"
+#include "loader/os/task_status.h"
+
+namespace omx {
+
+namespace {
+// Which of its two time-outs counts. 0: none.
+int option_for(uint64_t nr) {
+    switch (nr) {
+        case SYS_read: case SYS_readv: case SYS_recvfrom: case SYS_recvmsg: case SYS_recvmmsg: case SYS_accept:
+        case SYS_accept4: return SO_RCVTIMEO;
+        case SYS_write: case SYS_writev: case SYS_sendto: case SYS_sendmsg: case SYS_sendmmsg: case SYS_connect:
+        case SYS_pwritev2: case SYS_sendfile:
+            return SO_SNDTIMEO;
+        default: return 0;
+    }
+}
+}  // namespace
+
+bool may_wait_at_socket(uint64_t nr) { return option_for(nr) != 0; }
+
+std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) {
+    int option = option_for(nr);
+    if (!option) return std::nullopt;
+    auto process = TaskStatus(tid).number("Tgid").value_or(tid.value);
+    auto file = get_descriptor(HomeTid(static_cast<pid_t>(process)), static_cast<int>(first));
+    timeval limit{};
+    socklen_t bytes = sizeof limit;
+    if (!file || getsockopt(file.get(), SOL_SOCKET, option, &limit, &bytes) < 0) return std::nullopt;
+    constexpr time_t kThirtyYears = 1'000'000'000;                  // more may be set than nanoseconds can count
+    auto longest = std::chrono::seconds(std::min(limit.tv_sec, kThirtyYears)) + std::chrono::microseconds(limit.tv_usec);
+    if (longest.count() == 0) return std::nullopt;
+    return SocketWait{longest, nr == SYS_connect ? EINPROGRESS : EAGAIN, static_cast<short>(option == SO_RCVTIMEO ? POLLIN : POLLOUT),
+                      !(fcntl(file.get(), F_GETFL) & O_NONBLOCK)};
+}
+
+bool is_whole_stream(HomePid pid, int number) {
+    auto file = get_descriptor(HomeTid(pid.value), number);
+    int type = 0;
+    socklen_t bytes = sizeof type;
+    pollfd look{file.get(), 0, 0};
+    return getsockopt(file.get(), SOL_SOCKET, SO_TYPE, &type, &bytes) == 0 && type == SOCK_STREAM &&
+           !(poll(&look, 1, 0) > 0 && look.revents & POLLERR);
+}
+
+}  // namespace omx

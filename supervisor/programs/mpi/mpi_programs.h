@@ -1,0 +1,36 @@
+// Changes the environment of MPI launchers and programs at their exec, so that they can leave home
+// (docs/reference/mpi.md). It owns what is known of the launches that are held at their exec, and may call the
+// services.
+#pragma once
+#include "loader/blobs.h"
+#include "loader/mpi/ucx_over_tcp.h"
+#include "supervisor/process/records/deputies.h"
+#include "supervisor/programs/mpi/mpi_symbols.h"
+#include "supervisor/programs/wide/library_file.h"
+
+namespace omx {
+
+class MpiLaunch;
+class WidePrograms;
+
+class MpiPrograms {
+public:
+    explicit MpiPrograms(WidePrograms& wide) : wide_(wide) {}
+
+    // Has a launcher's files read, and then calls `done`. The result must live until set_up_launch. Null for other
+    // programs.
+    std::shared_ptr<void> prepare_for_exec(const DeputyProcess&, std::function<void()> done);
+    // For these the process is stopped behind its exec, and stays in the job. WidePrograms runs between them, because
+    // it adds to $LD_PRELOAD and decides whether a launch is wide.
+    void preload_library(const DeputyProcess&);
+    void set_up_launch(const DeputyProcess&);
+
+private:
+    WidePrograms& wide_;
+
+    std::map<HomePid, std::weak_ptr<MpiLaunch>> launches_;
+    PlainMpichPrograms mpich_programs_;
+    LibraryFile library_{OMX_UCX_LIBRARY_NAME, ucx_library()};
+};
+
+}  // namespace omx

@@ -1,0 +1,57 @@
+#include "supervisor/programs/mpi/mpi_symbols.h"
+
+#include <fcntl.h>
+#include <fmt/core.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <cstring>
+
+#include "loader/os/dynamic_names.h"
+#include "loader/os/mount_kinds.h"
+#include "protocol/base/unique_fd.h"
+#include "supervisor/process/records/served_programs.h"
+
+namespace omx {
+namespace {
+
+bool has_name_with(int executable, std::initializer_list<std::string_view> parts) {
+    return among_dynamic_names(executable, [&](std::string_view names) {
+        return std::ranges::any_of(
+            parts, [&](auto part) { return memmem(names.data(), names.size(), part.data(), part.size()); });
+    });
+}
+
+}  // namespace
+
+// The names in lower case are Fortran's. The C++ bindings put some of the others into every program that includes
+// mpi.h, so those count only where the bindings are absent.
+bool needs_own_transport(int executable) {
+    using namespace std::string_view_literals;
+    if (has_name_with(executable, {"MPI_Win_create\0"sv, "MPI_Win_create_dynamic", "MPI_Win_allocate", "MPI_Open_port",
+                                   "mpi_win_create", "mpi_win_allocate", "mpi_open_port", "mpi_comm_connect",
+                                   "mpi_comm_spawn", "libcaf_"}))
+        return true;
+    return has_name_with(executable, {"MPI_Comm_connect", "MPI_Comm_spawn"}) &&
+           !has_name_with(executable, {"libmpi_cxx"});
+}
+
+bool is_plain_mpich_program(int executable) {
+    return has_name_with(executable, {"libmpi"}) &&
+           has_name_with(executable, {"libmpich", "libmpi.so.12", "libmpifort.so.12"}) &&
+           !needs_own_transport(executable);
+}
+
+bool PlainMpichPrograms::includes(HomePid pid) {
+    constexpr size_t kRemembered = 4096;
+    if (auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt) return served->is_plain_mpich;
+    const auto path = fmt::format("/proc/{}/exe", pid.value);
+    struct stat file{};
+    if (stat(path.c_str(), &file) < 0) return false;
+    if (known_.size() >= kRemembered) known_.clear();
+    auto [entry, is_new] = known_.try_emplace({file.st_dev, file.st_ino, file.st_ctim.tv_sec, file.st_ctim.tv_nsec});
+    if (is_new) entry->second = is_plain_mpich_program(UniqueFd(open(path.c_str(), O_RDONLY | O_CLOEXEC)).get());
+    return entry->second;
+}
+
+}  // namespace omx

@@ -1,0 +1,95 @@
+#include "supervisor/programs/mpi/mpi_variables.h"
+
+#include <algorithm>
+#include <cstring>
+
+namespace omx {
+namespace {
+
+// A list in a file that only excludes others leaves the choice open. Debian installs several.
+bool may_select(const MpiLaunch& launch, const std::string& framework, const std::string& component) {
+    const auto* given = launch.find(framework);
+    if (!given || given->value == component) return true;
+    return given->source != MpiLaunch::Source::explicit_choice && given->value.starts_with('^') &&
+           !given->value.contains(component);
+}
+
+bool forbids_oversubscription(const MpiLaunch& launch) {
+    for (const char* name : {"-map-by", "rmaps_base_mapping_policy"})
+        if (const auto* given = launch.find(name); given && strcasestr(given->value.c_str(), "noover")) return true;
+    return launch.has_any({"-nooversubscribe", "rmaps_base_no_oversubscribe"});
+}
+
+bool has_mapping(const MpiLaunch& launch) {
+    return launch.has_any({"rmaps_base_mapping_policy", "rmaps_default_mapping_policy"});
+}
+
+MpiVariables oversubscription_for(const MpiLaunch& launch) {
+    if (forbids_oversubscription(launch) || launch.find("rmaps_base_oversubscribe")) return {};
+    if (launch.launcher() == Launcher::orte) return {{"OMPI_MCA_rmaps_base_oversubscribe", "1"}};
+    if (launch.launcher() != Launcher::prte || has_mapping(launch)) return {};
+    return {{"PRTE_MCA_rmaps_default_mapping_policy", ":oversubscribe"}};
+}
+
+void allow_more_ranks_than_cores(const MpiLaunch& launch, MpiVariables& variables) {
+    const bool is_prte = launch.launcher() == Launcher::prte;
+    variables.merge(oversubscription_for(launch));
+    // Open MPI chooses these two itself only if the ranks outnumber all cores, including those that the job lacks.
+    if (!has_mapping(launch) && !launch.has_any({"-map-by", "-bind-to", "hwloc_base_binding_policy",
+                                                 "hwloc_base_cpu_list", "hwloc_default_binding_policy"}))
+        variables[is_prte ? "PRTE_MCA_hwloc_default_binding_policy" : "OMPI_MCA_hwloc_base_binding_policy"] = "none";
+    if (!launch.find("mpi_yield_when_idle")) variables["OMPI_MCA_mpi_yield_when_idle"] = "1";
+}
+
+void choose_tcp_for_open_mpi(const MpiLaunch& launch, MpiVariables& variables) {
+    const auto *fabric = launch.find("mtl"), *windows = launch.find("osc");
+    if (launch.must_keep_transport() || !may_select(launch, "btl", "tcp") || !may_select(launch, "pml", "ob1") ||
+        (fabric && !fabric->value.starts_with('^')) ||
+        (windows && windows->source != MpiLaunch::Source::installation) ||
+        launch.has_any({"btl_tcp_if_include", "btl_tcp_if_exclude", "UCX_TLS"}))
+        return;
+    // All sockets are home's, wherever the ranks are.
+    variables.insert({{"OMPI_MCA_pml", "ob1"}, {"OMPI_MCA_btl", "self,tcp"}, {"OMPI_MCA_btl_tcp_if_include", "lo"}});
+    // Debian excludes both components of release 4 that make windows without the transport of shared memory.
+    if (launch.launcher() == Launcher::orte) variables["OMPI_MCA_osc"] = "^rdma";
+}
+
+MpiVariables variables_for_mpich(const MpiLaunch& launch) {
+    for (const std::string prefix : {"MPIR_CVAR_", "MPIR_PARAM_", "MPICH_"})
+        for (const char* name : {"NOLOCAL", "NO_LOCAL", "NUM_CLIQUES", "ODD_EVEN_CLIQUES"})
+            if (launch.find(prefix + name)) return {};
+    // Intel MPI has a launcher of the same name.
+    if (launch.must_keep_transport() || launch.has_any({"UCX_TLS", "UCX_NET_DEVICES", "I_MPI_ROOT"})) return {};
+    return {{kMpichNoLocal, "1"}, {kMpichOverTcp, "1"}};
+}
+
+}  // namespace
+
+MpiVariables variables_for(const MpiLaunch& launch, size_t home_cpus, bool may_spread) {
+    const auto ranks = launch.local_ranks().value_or(0);
+    // It would refuse the number that --wide has told the user.
+    if (!ranks && may_spread && launch.apparent_ranks() > home_cpus) return oversubscription_for(launch);
+    const bool spreads = may_spread && ranks > home_cpus;
+    if (!spreads && ranks != 1) return {};
+    if (launch.launcher() == Launcher::hydra) return variables_for_mpich(launch);
+    MpiVariables variables;
+    // PMIx otherwise keeps its tables in files that the launcher and all ranks map.
+    if (may_select(launch, "gds", "hash")) variables["PMIX_MCA_gds"] = "hash";
+    if (!spreads) return variables;
+    if (!variables.empty()) choose_tcp_for_open_mpi(launch, variables);
+    allow_more_ranks_than_cores(launch, variables);
+    return variables;
+}
+
+std::optional<size_t> binding_to_relax(const MpiLaunch& launch, std::span<const std::string> words, size_t home_cpus) {
+    const auto* given = launch.find("-bind-to");
+    if (!given || launch.launcher() == Launcher::hydra || launch.apparent_ranks() <= home_cpus ||
+        given->value == "none" || given->value.contains(':'))
+        return std::nullopt;
+    auto word = std::ranges::find_if(words, [](const auto& each) { return each.contains("-bind-to"); });
+    if (word != words.end() && !word->contains('=')) ++word;
+    if (word == words.end() || !word->ends_with(given->value)) return std::nullopt;
+    return word - words.begin();
+}
+
+}  // namespace omx

@@ -1,0 +1,136 @@
+#include "supervisor/programs/wide/wide_programs.h"
+
+#include <elf.h>
+#include <fcntl.h>
+#include <sched.h>
+
+#include <algorithm>
+
+#include "loader/os/mount_kinds.h"
+#include "loader/os/scheduling.h"
+#include "loader/os/task_status.h"
+#include "loader/wide/wide.h"
+#include "protocol/cluster/daemon_socket.h"
+#include "supervisor/links/group/supervisor_group.h"
+#include "supervisor/programs/wide/cpus_variable.h"
+#include "supervisor/programs/wide/widening.h"
+
+namespace omx {
+namespace {
+
+unsigned cpu_count_of(HomeTid tid) {
+    auto scheduling = scheduling_of(tid);
+    return scheduling ? static_cast<unsigned>(scheduling->cpus.size()) : 0;
+}
+
+bool may_pin(HomePid pid) {
+    if (auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt) return served->sets_affinity;
+    UniqueFd executable(open(fmt::format("/proc/{}/exe", pid.value).c_str(), O_RDONLY | O_CLOEXEC));
+    return sets_affinity(executable.get());
+}
+
+// R pins in a package, and OpenMP's library does if it is given the CPUs' numbers.
+bool may_pin_in_library(HomePid pid, const InitialStack& stack) {
+    return program_of(pid).ends_with("/exec/R") || stack.variable("GOMP_CPU_AFFINITY");
+}
+
+}  // namespace
+
+struct WidePrograms::Needs {
+    CpuQuery query;
+    bool sizes_pool, may_leave;
+    bool gets_variable;  // An environment that has been cleared stays so.
+};
+
+JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, const Judgement& judged, JobPolicy::AfterExec stop) {
+    if (judged.hold == Hold::exec_again || judged.hold == Hold::let_go) return stop;
+    HomeTid tid(p.pid.value);
+    ProcessMemory memory;
+    memory.through(tid);
+    auto stack = changeable_stack_of(tid, memory);
+    const bool was_wide = p.steering.is_wide;
+    const bool has_variable = stack && !stack->variable(kCpusVariable).value_or("").empty();
+    if (!was_wide && !has_variable && !policy_.rules().policy.has_program_rules()) return stop;
+    const ProgramName program{program_of(p.pid), std::string(TaskStatus(p.pid).name())};
+    const auto rules = rules_for(policy_.rules().policy, program, geteuid());
+    p.steering.is_wide = rules.is_wide.value_or(was_wide || has_variable);
+    if (!stack) return stop;
+
+    ExecAdditions additions(injector_, p.pid, stop);
+    if (p.steering.is_wide) {
+        const auto query = cpu_query_of(program, stack->arguments());
+        const Needs needs{.query = query,
+                          .sizes_pool = rules.sizes_pool.value_or(query != CpuQuery::none),
+                          .may_leave = judged.reason.empty(),
+                          .gets_variable = has_variable || !was_wide};
+        widen(p, needs, *stack, additions);
+    } else {
+        stack->remove_variable(kCpusVariable);
+    }
+    if (additions.stop() != JobPolicy::AfterExec::gone) install_stack(tid, memory, *stack);
+    return additions.stop();
+}
+
+void WidePrograms::widen(const DeputyProcess& p, const Needs& needs, InitialStack& stack, ExecAdditions& additions) {
+    const auto [query, sizes_pool, may_leave, gets_variable] = needs;
+    // Other programs do not wait for the daemon again.
+    if (sizes_pool || next_listing_ == 0) list_nodes(p);
+    // A script may have counted before a node left, and under another supervisor.
+    const auto most_cpus = group_.raise_most_cpus(cpus_of_job(p));
+    const auto cpus = may_leave ? cpus_by_last_list(p) : 0, own = cpu_count_of(HomeTid(p.pid.value));
+    if (gets_variable) stack.set_variable(kCpusVariable, std::to_string(cpus ? cpus : own));
+
+    const bool has_added_cpus = most_cpus > cpu_count_of(HomeTid());
+    if (has_added_cpus && !stack.auxiliary(AT_BASE)) static_pinning_.allow(p.pid, most_cpus, additions);
+    if (additions.stop() == JobPolicy::AfterExec::gone) return;
+
+    Widening widening(p.pid, stack, p.steering.denies_paths ? nullptr : &library_, additions);
+    if (sizes_pool && cpus && query == CpuQuery::none) return widening.preload(OMX_WIDE_ALL_BUT_THREAD_POOLS, cpus);
+    if (sizes_pool && cpus) return widening.answer(query, cpus);
+    // Another program may have counted for it. An interpreter may have its call in a library.
+    const bool pins =
+        query == CpuQuery::c_library || query == CpuQuery::pytest || may_pin_in_library(p.pid, stack) || may_pin(p.pid);
+    if (pins && has_added_cpus) widening.preload(OMX_WIDE_NO_CODE, most_cpus);
+}
+
+unsigned WidePrograms::cpus_for(const DeputyProcess& p) {
+    list_nodes(p);
+    return cpus_by_last_list(p);
+}
+
+void WidePrograms::list_nodes(const DeputyProcess& p) {
+    constexpr double kListingValidS = 10;
+    double now = monotonic_seconds();
+    if (!p.balanced || now < next_listing_) return;
+    nodes_ = nodes_of_cluster(setup_.daemon).value_or(std::vector<NodeRow>());
+    next_listing_ = now + kListingValidS;
+}
+
+unsigned WidePrograms::cpus_by_last_list(const DeputyProcess& p) {
+    auto own = cpu_count_of(HomeTid(p.pid.value));
+    // Somebody in the job has chosen its CPUs, as taskset does.
+    if (own < cpu_count_of(HomeTid())) return 0;
+    auto cpus = cpus_of_job(p);
+    return cpus > own ? cpus : 0;
+}
+
+unsigned WidePrograms::cpus_of_job(const DeputyProcess& p) {
+    size_t cpus = 0;
+    if (p.balanced) {
+        // The pool's processes may be other programs, so only the job's own choice of nodes counts.
+        const auto& allowed = policy_.rules().nodes;
+        for (const auto& node : nodes_) {
+            bool is_usable = node.unusable.empty() || (node.needs_consent && setup_.allows_richer_cpus);
+            bool is_allowed = allowed.empty() || matches_node(allowed, {node.name, node.address});
+            if (node.is_home || (is_usable && is_allowed && !p.steering.locked)) cpus += node.cpus;
+        }
+    } else if (group_.is_listed()) {
+        group_.await_members();
+        for (const auto& row : group_.rows()) cpus += row.is_listed ? row.cpus.load() : 0;
+    } else {
+        cpus = setup_.node_cpus;
+    }
+    return static_cast<unsigned>(std::min<size_t>(cpus, CPU_SETSIZE));
+}
+
+}  // namespace omx

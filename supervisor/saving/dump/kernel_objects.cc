@@ -1,0 +1,211 @@
+#include "supervisor/saving/dump/kernel_objects.h"
+
+#include <fcntl.h>
+#include <linux/netlink.h>
+#include <linux/rtnetlink.h>
+#include <linux/sock_diag.h>
+#include <linux/unix_diag.h>
+#include <netinet/tcp.h>
+#include <sys/eventfd.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <sys/timerfd.h>
+#include <sys/uio.h>
+#include <sys/un.h>
+
+#include <sstream>
+
+#include "loader/os/cpu_usage.h"
+#include "protocol/base/unique_fd.h"
+#include "supervisor/saving/dump/process_census.h"
+
+namespace omx {
+namespace {
+
+template <class T>
+T socket_option(int fd, int name) {
+    T value{};
+    socklen_t size = sizeof value;
+    getsockopt(fd, SOL_SOCKET, name, &value, &size);
+    return value;
+}
+
+timespec time_in(const std::string& info, std::string_view field) {
+    std::istringstream words{std::string(field_in(info, field))};
+    timespec time{};
+    char mark = 0;
+    words >> mark >> time.tv_sec >> mark >> time.tv_nsec;
+    return time;
+}
+
+SavedTimerFd read_timer(const std::string& info) {
+    constexpr long kSecond = 1'000'000'000;
+    SavedTimerFd timer{static_cast<int32_t>(number_in(info, "clockid")), false, time_in(info, "it_value"),
+                       time_in(info, "it_interval"), number_in(info, "ticks")};
+    timer.is_absolute = timer.clock == CLOCK_REALTIME && (number_in(info, "settime flags", 8) & TFD_TIMER_ABSTIME) &&
+                        (timer.value.tv_sec || timer.value.tv_nsec);
+    timespec now{};
+    if (timer.is_absolute) clock_gettime(CLOCK_REALTIME, &now);
+    auto ns = timer.value.tv_nsec + now.tv_nsec;
+    timer.value = {timer.value.tv_sec + now.tv_sec + ns / kSecond, ns % kSecond};
+    return timer;
+}
+
+// Before Linux 6.5 only a read shows whether it is a semaphore. The job is frozen, and the count is put back.
+SavedEventFd read_counter(int fd, const std::string& info) {
+    auto count = number_in(info, "eventfd-count", 16);
+    if (!field_in(info, "eventfd-semaphore").empty()) return {count, number_in(info, "eventfd-semaphore") != 0};
+    auto take = [fd] {
+        eventfd_t value = 0;
+        iovec into{&value, sizeof value};
+        preadv2(fd, &into, 1, -1, RWF_NOWAIT);
+        return value;
+    };
+    auto raised = std::max<uint64_t>(count, 2);
+    if (raised > count) eventfd_write(fd, raised - count);
+    auto taken = take(), left = raised - std::min(raised, taken);
+    if (left > count) take();
+    if (left < count) eventfd_write(fd, count - left);
+    return {count, taken == 1};
+}
+
+// With an offset for peeks, each one goes on behind the last.
+Status peek_all(int fd, const UnixSocket& socket, std::vector<RawText>& messages) {
+    constexpr size_t kLongestMessage = 1 << 22;
+    std::vector<char> buffer(kLongestMessage);
+    for (int empty_ones = 0;;) {
+        auto got = recv(fd, buffer.data(), buffer.size(), MSG_PEEK | MSG_DONTWAIT);
+        // For these two kinds, 0 is also the end.
+        if ((got < 0 && errno == EAGAIN) || (got == 0 && socket.type != SOCK_DGRAM && (socket.shutdown & 1))) return {};
+        if (got < 0) return fail_errno("a socket that cannot be read");
+        if (got == 0 && ++empty_ones > 1 << 16) return fail("a socket whose messages cannot be read");
+        messages.emplace_back(std::string_view(buffer.data(), static_cast<size_t>(got)));
+    }
+}
+
+}  // namespace
+
+Result<SavedPipe> read_pipe(int any_end, int reader) {
+    int capacity = fcntl(any_end, F_GETPIPE_SZ), bytes = 0;
+    SavedPipe pipe{.capacity = static_cast<uint32_t>(capacity)};
+    if (reader < 0 || ioctl(reader, FIONREAD, &bytes) < 0 || bytes == 0) return pipe;
+    std::array<int, 2> ends{};
+    if (pipe2(ends.data(), O_CLOEXEC | O_NONBLOCK) < 0) return fail_errno("a pipe that cannot be copied");
+    UniqueFd from(ends[0]), to(ends[1]);
+    fcntl(to.get(), F_SETPIPE_SZ, capacity);
+    auto size = static_cast<size_t>(bytes);
+    pipe.content.bytes.resize(size);
+    // A pipe of packets gives them one by one.
+    if (tee(reader, to.get(), size, SPLICE_F_NONBLOCK) != bytes ||
+        read(from.get(), pipe.content.bytes.data(), size) != bytes)
+        return fail("a pipe whose content cannot be copied");
+    return pipe;
+}
+
+bool is_at_its_end(int reader) {
+    std::array<int, 2> ends{-1, -1};
+    std::ignore = pipe2(ends.data(), O_CLOEXEC);
+    UniqueFd from(ends[0]), to(ends[1]);
+    return tee(reader, to.get(), 1, SPLICE_F_NONBLOCK) == 0;
+}
+
+Result<UnixSocket> inspect_socket(int fd, uint64_t inode) {
+    if (socket_option<int>(fd, SO_DOMAIN) != AF_UNIX) return fail("a network socket");
+    struct {
+        nlmsghdr head;
+        unix_diag_req body;
+    } request{{sizeof request, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0},
+              {AF_UNIX, 0, 0, ~0U, static_cast<uint32_t>(inode), UDIAG_SHOW_PEER | UDIAG_SHOW_RQLEN, {~0U, ~0U}}};
+    UniqueFd kernel(socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
+    if (!kernel) return fail_errno("a Unix socket that cannot be inspected");
+    Bytes answer(4096);
+    auto got =
+        send(kernel.get(), &request, sizeof request, 0) > 0 ? recv(kernel.get(), answer.data(), answer.size(), 0) : -1;
+    Reader in(View(answer).first(static_cast<size_t>(std::max<ssize_t>(got, 0))));
+    if (in.get<nlmsghdr>().nlmsg_type != SOCK_DIAG_BY_FAMILY)
+        return fail("a Unix socket, about which this kernel does not tell (it needs the module unix_diag)");
+    auto facts = in.get<unix_diag_msg>();
+    UnixSocket socket{.type = facts.udiag_type, .is_listening = facts.udiag_state == TCP_LISTEN};
+    while (in.left() >= sizeof(rtattr)) {
+        auto attribute = in.get<rtattr>();
+        Reader value(in.raw(RTA_ALIGN(attribute.rta_len) - sizeof attribute));
+        if (attribute.rta_type == UNIX_DIAG_PEER) socket.is_connected = true, socket.peer = value.get<uint32_t>();
+        if (attribute.rta_type == UNIX_DIAG_SHUTDOWN) socket.shutdown = value.get<uint8_t>();
+        if (attribute.rta_type == UNIX_DIAG_RQLEN)
+            socket.waiting = value.get<uint32_t>(), socket.backlog = value.get<int32_t>();
+    }
+    return socket;
+}
+
+Result<SavedSocketEnd> read_socket_end(int fd, const UnixSocket& socket) {
+    SavedSocketEnd end{socket_option<int>(fd, SO_SNDBUF),       socket_option<int>(fd, SO_RCVBUF),
+                       socket_option<int>(fd, SO_PASSCRED),     socket_option<timeval>(fd, SO_SNDTIMEO),
+                       socket_option<timeval>(fd, SO_RCVTIMEO), socket.shutdown};
+    if (number_in(read_proc_file(fmt::format("/proc/self/fdinfo/{}", fd)), "scm_fds"))
+        return fail_for_now("a socket in which descriptors are under way");
+    // A peek at an empty socket would take its pending error.
+    if (socket.type != SOCK_DGRAM && !socket.waiting) return end;
+    int before = socket_option<int>(fd, SO_PEEK_OFF), start = 0;
+    setsockopt(fd, SOL_SOCKET, SO_PEEK_OFF, &start, sizeof start);
+    auto peeked = peek_all(fd, socket, end.unread);
+    setsockopt(fd, SOL_SOCKET, SO_PEEK_OFF, &before, sizeof before);
+    OMX_TRY(peeked);
+    return end;
+}
+
+Result<SavedListener> read_listener(int fd, const UnixSocket& socket) {
+    if (socket.waiting) return fail_for_now("a socket at which a connection waits");
+    sockaddr_un address{};
+    socklen_t size = sizeof address;
+    getsockname(fd, reinterpret_cast<sockaddr*>(&address), &size);
+    std::string_view name(std::data(address.sun_path),
+                          std::min(size - sizeof address.sun_family, sizeof address.sun_path));
+    if (!name.starts_with('/') && !name.starts_with('\0')) return fail("a socket that listens at a relative path");
+    if (name.starts_with('/') && access(std::string(name).c_str(), F_OK) < 0)
+        return fail("a socket whose name has been removed");
+    return SavedListener{socket.type, socket.backlog, RawText(name)};
+}
+
+Result<SavedObject> read_anonymous_inode(int fd, const std::string& link, const std::string& info) {
+    if (link == kEventFdLink) return read_counter(fd, info);
+    if (link == "anon_inode:[timerfd]") return read_timer(info);
+    if (link == "anon_inode:[signalfd]") return SavedSignalFd{number_in(info, "sigmask", 16)};
+    if (link == "anon_inode:[eventpoll]") return SavedEpoll();
+    if (link == "anon_inode:[pidfd]") return SavedPidFd{static_cast<pid_t>(number_in(info, "NSpid"))};
+    return fail(fmt::format("of a kind that cannot be saved ({})", printable(link)));
+}
+
+std::vector<SavedLock> locks_in(const std::string& info) {
+    std::vector<SavedLock> locks;
+    std::istringstream lines(info);
+    for (std::string line; std::getline(lines, line);) {
+        std::istringstream words(line);
+        std::string label, skipped, kind, access, last;
+        SavedLock lock;
+        if (!(words >> label >> skipped >> kind >> skipped >> access >> skipped >> skipped >> lock.start >> last) ||
+            label != "lock:")
+            continue;
+        using enum SavedLock::Kind;
+        lock.kind = kind == "FLOCK" ? flock : kind == "POSIX" ? of_process : of_open_file;
+        lock.is_exclusive = access == "WRITE";
+        lock.length = last == "EOF" ? 0 : std::stoll(last) - lock.start + 1;
+        locks.push_back(lock);
+    }
+    return locks;
+}
+
+std::vector<SavedEpollItem> epoll_items_in(const std::string& info) {
+    std::vector<SavedEpollItem> items;
+    std::istringstream lines(info);
+    for (std::string line; std::getline(lines, line);) {
+        std::istringstream words(line);
+        std::string label, skipped;
+        SavedEpollItem item;
+        if (words >> label >> item.number >> skipped >> std::hex >> item.events >> skipped >> item.data &&
+            label == "tfd:")
+            items.push_back(item);
+    }
+    return items;
+}
+
+}  // namespace omx

@@ -1,0 +1,31 @@
+// Reads the state of pipes, Unix sockets and the like without changing it. An error continues the sentence
+// "descriptor 3 is ...".
+#pragma once
+#include "supervisor/saving/file/saved_files.h"
+
+namespace omx {
+
+// `reader` is a descriptor of its reading end, or -1.
+Result<SavedPipe> read_pipe(int any_end, int reader);
+
+// It is empty, and has no writer.
+bool is_at_its_end(int reader);
+
+struct UnixSocket {
+    int type = 0, backlog = 0;
+    bool is_listening = false, is_connected = false;
+    uint64_t peer = 0;  // An inode. 0: the other end is closed, or has not been accepted.
+    uint32_t waiting = 0;
+    uint8_t shutdown = 0;
+};
+Result<UnixSocket> inspect_socket(int fd, uint64_t inode);
+Result<SavedSocketEnd> read_socket_end(int fd, const UnixSocket&);
+Result<SavedListener> read_listener(int fd, const UnixSocket&);
+
+constexpr std::string_view kEventFdLink = "anon_inode:[eventfd]";
+// Of an eventfd, timerfd, signalfd, pidfd or epoll, by its link and its fdinfo.
+Result<SavedObject> read_anonymous_inode(int fd, const std::string& link, const std::string& info);
+std::vector<SavedLock> locks_in(const std::string& info);
+std::vector<SavedEpollItem> epoll_items_in(const std::string& info);
+
+}  // namespace omx

@@ -1,0 +1,61 @@
+#include "supervisor/saving/file/file_digests.h"
+
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define XXH_INLINE_ALL
+#define XXH_NO_INLINE_HINTS 1
+#include <xxhash.h>
+
+#include "protocol/base/file_systems.h"
+
+namespace omx {
+
+PageDigest checksum_of(View bytes) {
+    auto [low, high] = XXH3_128bits(bytes.data(), bytes.size());
+    return {low, high};
+}
+
+Result<ChangeStamp> change_stamp_of(int fd) {
+    struct stat file{};
+    if (fstat(fd, &file) < 0) return fail(std::strerror(errno));
+    if (!S_ISREG(file.st_mode)) return fail("it is not a regular file");
+    auto ns = [](const timespec& time) { return time.tv_sec * 1'000'000'000 + time.tv_nsec; };
+    return ChangeStamp{file.st_ino, static_cast<uint64_t>(file.st_size), ns(file.st_mtim), ns(file.st_ctim),
+                       has_distinct_ctime(file, file_system_of(fd))};
+}
+
+Result<PageDigest> checksum_of_file(int fd, uint64_t bytes, TransferMeter& meter) {
+    constexpr uint64_t kStep = 1 << 18;
+    Bytes buffer(std::min(bytes, kStep));
+    XXH3_state_t state;
+    XXH3_128bits_reset(&state);
+    for (uint64_t at = 0; at < bytes; at += kStep) {
+        auto part = std::span(buffer).first(std::min(kStep, bytes - at));
+        OMX_TRY(read_fully(fd, part, at));
+        XXH3_128bits_update(&state, part.data(), part.size());
+        OMX_TRY(meter.add(part.size()));
+    }
+    auto [low, high] = XXH3_128bits_digest(&state);
+    return PageDigest{low, high};
+}
+
+Status read_fully(int fd, std::span<std::byte> into, uint64_t offset) {
+    for (size_t at = 0; at < into.size();) {
+        auto got = pread(fd, into.data() + at, into.size() - at, static_cast<off_t>(offset + at));
+        if (got <= 0) return fail(got < 0 ? std::strerror(errno) : "it ends too early");
+        at += static_cast<size_t>(got);
+    }
+    return {};
+}
+
+Status write_fully(int fd, View bytes, uint64_t offset) {
+    for (size_t at = 0; at < bytes.size();) {
+        auto taken = pwrite(fd, bytes.data() + at, bytes.size() - at, static_cast<off_t>(offset + at));
+        if (taken <= 0) return fail(std::strerror(taken < 0 ? errno : ENOSPC));
+        at += static_cast<size_t>(taken);
+    }
+    return {};
+}
+
+}  // namespace omx

@@ -1,0 +1,288 @@
+#include "supervisor/saving/freeze/process_dump.h"
+
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+
+#include <algorithm>
+#include <sstream>
+
+#include "loader/dump/capture.h"
+#include "loader/dump/guest_capture.h"
+
+#include "loader/image/cpu_timers.h"
+#include "loader/image/image_check.h"
+#include "loader/image/protection_keys.h"
+#include "loader/image/thread_state.h"
+#include "loader/os/cpu_usage.h"
+#include "loader/os/scheduling.h"
+#include "loader/os/task_status.h"
+#include "loader/tracing/call_injector.h"
+#include "loader/vdso/our_vdso.h"
+#include "supervisor/base/slow_io/tracee_memory.h"
+#include "supervisor/forwarding/signals/home_threads.h"
+#include "supervisor/process/blocked_calls/wait_frame.h"
+#include "supervisor/process/parasite/barriers.h"
+#include "supervisor/process/records/unfinished_writes.h"
+#include "supervisor/process/tracing/deputy_injector.h"
+#include "supervisor/process/tracing/seizing.h"
+#include "supervisor/process/tripwires/tripwires.h"
+
+namespace omx {
+namespace {
+
+CpuTimeUsed plus_usage(CpuTimeUsed used, const rusage& own, const rusage& children = {}) {
+    auto us = [](const timeval& time) { return static_cast<uint64_t>(time.tv_sec * 1'000'000 + time.tv_usec); };
+    used.user_us += us(own.ru_utime), used.system_us += us(own.ru_stime);
+    used.childrens_user_us += us(children.ru_utime), used.childrens_system_us += us(children.ru_stime);
+    return used;
+}
+
+// The thread as it would go on elsewhere. Its registers do not change.
+Result<ThreadState> read_for_restore(DeputyThread& t, std::chrono::steady_clock::time_point now) {
+    constexpr uint64_t kCodeSegment64 = 0x33;
+    TraceeMemory memory(t.tid);
+    auto state = read_thread(t.tid);
+    if (state.regs.cs != kCodeSegment64) return fail("it runs 32-bit code");
+    if (tracee::intercepts_own_calls(t.tid)) return fail("it intercepts its own system calls (syscall user dispatch)");
+    auto transfer = woken_from_write(t.process->pid, state.regs, memory);
+    if (transfer && can_begin_anew(*transfer)) state.regs = begun_anew(*transfer);
+    leave_wait_frame(state.regs, memory);
+    auto left = left_of_sleep(t.sleeps_here, state.regs, now);
+    auto interrupted = put_in_front_of_call(state, memory, [&] { return slept(t); });
+    if (!interrupted) return std::unexpected(interrupted.error());
+    if (state.sleep_ns && left) state.sleep_ns = static_cast<uint64_t>(left->count());
+    // After this stop the scheduler no longer tells when the sleep began.
+    if (state.sleep_ns)
+        t.sleeps_here = {state.regs.rsp, state.regs.rip + 2, state.regs.rax,
+                         now + std::chrono::nanoseconds(state.sleep_ns)};
+    if (*interrupted && !state.sleep_ns) state.interrupted = as_if_begun_anew(*interrupted);
+    abort_restartable_sequence(state, memory);
+    auto scheduling = scheduling_of(t.tid);
+    if (!scheduling) return std::unexpected(scheduling.error());
+    state.scheduling = std::move(*scheduling);
+    return state;
+}
+
+// Its only region is the place of our vDSO, in which half-done writes go on.
+Result<Image> read_threads(DeputyProcess& p, const Vdsos& vdsos, const ThreadStops& stops) {
+    std::vector<HomeTid> tids{HomeTid(p.pid.value)};
+    for (const auto& [tid, t] : p.threads)
+        if (tid != tids.front()) tids.push_back(tid);
+    Image image{.pid = p.pid};
+    auto directory = ProcDir::open(p.pid);
+    if (!directory) return std::unexpected(directory.error());
+    OMX_TRY(capture_facts(*directory, image));
+    uint64_t ours = vdsos.ours.start ? vdsos.ours.start : vdsos.machines.start - our_vdso_bytes();
+    image.regions.push_back({ours, ours + our_vdso_bytes(), PROT_READ | PROT_EXEC, RegionKind::vdso});
+    disarm_tripwires(p, tids.front());
+    UnfinishedWrites::rewind(p);
+    OMX_TRY(step_out_of_vdsos(tids, vdsos));
+    UnfinishedWrites writes;
+    OMX_TRY(writes.write_frames(p, true));
+    for (auto tid : tids) {
+        auto& t = *p.threads.at(tid);
+        auto state = read_for_restore(t, std::chrono::steady_clock::now());
+        if (!state) return std::unexpected(state.error());
+        image.threads.push_back(std::move(*state));
+        if (t.call.state() != DeputyCall::State::resting || WSTOPSIG(stops.at(tid)) != SIGTRAP || t.stands) continue;
+        // The injected calls would hide for how long it has waited.
+        t.call.run_at_home(), wait_on_at_home(t), t.call.rest();
+    }
+    return Image::decode(writes.encode(image));
+}
+
+Result<std::vector<SavedTimer>> list_timers(const DeputyProcess& p) {
+    auto text = read_proc_file(fmt::format("/proc/{}/timers", p.pid.value));
+    OMX_TRY(parse_cpu_timers(text, p.pid, p.threads.size(), p.ids.finder()));
+    std::ranges::replace(text, '/', ' ');
+    std::ranges::replace(text, '.', ' ');
+    std::istringstream words(text);
+    std::vector<SavedTimer> timers;
+    std::string label, notify, target;
+    for (SavedTimer timer; words >> label >> timer.id >> label >> timer.signal >> std::hex >> timer.value >> std::dec >>
+                           label >> notify >> target >> timer.thread >> label >> timer.clock;) {
+        timer.notify = notify == "none" ? SIGEV_NONE : target == "tid" ? SIGEV_THREAD_ID : SIGEV_SIGNAL;
+        timer.thread = target == "tid" ? static_cast<pid_t>(p.ids.id_of(HomeTid(timer.thread))) : 0;
+        timers.push_back(timer);
+    }
+    std::ranges::sort(timers, {}, &SavedTimer::id);
+    return timers;
+}
+
+std::vector<PendingSignal> pending_signals_of(const Image& image) {
+    std::vector<PendingSignal> pending;
+    for (const auto& info : queued_signals(image.threads.front().tid, SignalQueue::of_process))
+        pending.push_back({HomeTid(), info});
+    for (const auto& thread : image.threads)
+        for (const auto& info : queued_signals(thread.tid, SignalQueue::of_thread))
+            if (!is_announcement(info)) pending.push_back({thread.tid, info});
+    return pending;
+}
+
+// A timer that expires meanwhile must count once: as a pending signal, or with the time that was left.
+void ask_timers(CallInjector& lead, Image& image, SavedProcess& saved) {
+    for (size_t before = SIZE_MAX; (image.pending = pending_signals_of(image)).size() != before && lead.status();) {
+        before = image.pending.size();
+        for (auto& timer : saved.timers) {
+            lead.require("asking for a timer", SYS_timer_gettime, timer.id, lead.scratch());
+            timer.setting = lead.get<itimerspec>();
+        }
+        for (size_t which = 0; which < saved.interval_timers.size(); which++) {
+            lead.require("asking for a timer", SYS_getitimer, which, lead.scratch());
+            saved.interval_timers.at(which) = lead.get<itimerval>();
+        }
+    }
+}
+
+void ask_about_process(CallInjector& lead, Image& image, SavedProcess& saved) {
+    constexpr int kGetPermittedRegisters = 0x1022;
+    for (size_t signal = 1; signal <= image.actions.size(); signal++) {
+        lead.require("asking for a signal's action", SYS_rt_sigaction, signal, 0, lead.scratch(), sizeof(uint64_t));
+        image.actions.at(signal - 1) = lead.get<SignalAction>();
+    }
+    image.mm.brk = std::max(image.mm.start_brk, static_cast<uint64_t>(lead.call(SYS_brk, 0)));
+    auto barriers = asking_for_barriers();
+    for (auto& each : barriers) each.result = lead.call(SYS_membarrier, each.args[0]);
+    image.barriers = barriers_told(barriers.data());
+    std::vector<int64_t> keys;
+    for (auto [nr, args] : asking_for_keys()) keys.push_back(lead.call(nr, args[0], args[1], args[2], args[3]));
+    image.keys = keys_told(keys);
+    saved.is_subreaper = lead.call(SYS_prctl, PR_GET_CHILD_SUBREAPER, lead.scratch()) == 0 && lead.get<int>();
+    saved.huge_page_flags = static_cast<uint32_t>(std::max<int64_t>(0, lead.call(SYS_prctl, PR_GET_THP_DISABLE)));
+    if (lead.call(SYS_arch_prctl, kGetPermittedRegisters, lead.scratch()) == 0)
+        saved.permitted_registers = lead.get<uint64_t>();
+    auto usage_of = [&](int whom) { return lead.call(SYS_getrusage, whom, lead.scratch()), lead.get<rusage>(); };
+    saved.cpu = plus_usage(saved.cpu, usage_of(RUSAGE_SELF), usage_of(RUSAGE_CHILDREN));
+    ask_timers(lead, image, saved);
+}
+
+// A page in swap would look like a hole. None comes back from there while the job is frozen.
+Ranges ask_for_holes(CallInjector& lead) {
+    constexpr uint64_t kStep = kPage * kPage, kMostHoles = 1 << 20;
+    Ranges holes;
+    for (const auto& mapping : maps_of(lead.tid())) {
+        if (!is_shared_anonymous(mapping) || mapping.end - mapping.start < kStep) continue;
+        for (auto at = mapping.start; at < mapping.end && holes.size() < kMostHoles; at += kStep) {
+            auto bytes = std::min(kStep, mapping.end - at);
+            if (lead.call(SYS_mincore, at, bytes, lead.scratch()) != 0) break;
+            auto is_resident = lead.get<std::array<uint8_t, kPage>>();
+            for (uint64_t page = 0; page < bytes / kPage; page++)
+                if (!(is_resident.at(page) & 1)) append(holes, {at + page * kPage, at + (page + 1) * kPage});
+        }
+    }
+    if (holes.empty()) return holes;
+    auto totals = read_proc_file(fmt::format("/proc/{}/smaps_rollup", lead.tid().value));
+    auto swap = totals.find("\nSwap:");
+    bool has_swapped = swap == std::string::npos || totals[totals.find_first_of("0123456789", swap)] != '0';
+    return has_swapped || !lead.status() ? Ranges() : holes;
+}
+
+void ask_about_thread(CallInjector& thread, ThreadState& state, SavedThread& saved) {
+    constexpr int kPriorityOfThread = 1;
+    thread.require("asking for its alternate stack", SYS_sigaltstack, 0, thread.scratch());
+    auto stack = thread.get<stack_t>();
+    state.altstack_sp = reinterpret_cast<uint64_t>(stack.ss_sp), state.altstack_size = stack.ss_size;
+    state.altstack_flags = stack.ss_flags & ~SS_ONSTACK;
+    thread.require("this kernel lacks CONFIG_CHECKPOINT_RESTORE", SYS_prctl, PR_GET_TID_ADDRESS, thread.scratch());
+    state.clear_child_tid = thread.get<uint64_t>();
+    thread.call(SYS_prctl, PR_GET_NAME, thread.scratch());
+    saved.name = thread.get<decltype(saved.name)>();
+    thread.call(SYS_prctl, PR_GET_PDEATHSIG, thread.scratch());
+    saved.death_signal = thread.get<int32_t>();
+    saved.io_priority = static_cast<int32_t>(thread.call(SYS_ioprio_get, kPriorityOfThread));
+    saved.timer_slack_ns = static_cast<uint64_t>(thread.call(SYS_prctl, PR_GET_TIMERSLACK));
+    saved.has_no_new_privileges = thread.call(SYS_prctl, PR_GET_NO_NEW_PRIVS) == 1;
+    thread.call(SYS_getrusage, RUSAGE_THREAD, thread.scratch());
+    saved.cpu = plus_usage(saved.cpu, thread.get<rusage>());
+}
+
+// The threads run the injected calls with all signals blocked, and get their own state back.
+Status ask_threads(CallInjector lead, DeputyInjector& injector, ThreadStops& stops, Image& image, SavedProcess& saved,
+                   Ranges& holes) {
+    std::vector<ThreadState> before;
+    for (const auto& thread : image.threads) {
+        TraceeMemory memory(thread.tid);
+        abort_restartable_sequence(before.emplace_back(read_thread(thread.tid)), memory);
+        tracee::set_signal_mask(thread.tid, ~uint64_t{0});
+    }
+    auto locked_kib = TaskStatus(lead.tid()).number("VmLck");
+    auto page =
+        lead.require("mapping a page", SYS_mmap, 0, kPage, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1);
+    Status asked = lead.status();
+    if (asked) {
+        lead.use_scratch(static_cast<uint64_t>(page));
+        if (TaskStatus(lead.tid()).number("VmLck") != locked_kib) image.locks_future = MCL_FUTURE;
+        for (size_t i = 0; i < image.threads.size() && asked; i++) {
+            auto thread = lead.for_thread(image.threads[i].tid);
+            ask_about_thread(thread, image.threads[i], saved.threads[i]);
+            asked = thread.status();
+        }
+        if (asked) ask_about_process(lead, image, saved), holes = ask_for_holes(lead), asked = lead.status();
+        lead.call(SYS_munmap, page, kPage);
+    }
+    for (const auto& thread : before) {
+        auto stop = injector.stop_where_calls_restart(thread.tid);
+        if (!stop) return fail("it has ended");
+        stops[thread.tid] = *stop;
+        tracee::set_registers(thread.tid, thread.regs);
+        tracee::set_signal_mask(thread.tid, thread.blocked);
+    }
+    return asked;
+}
+
+}  // namespace
+
+std::optional<int64_t> inject_prctl(DeputyProcess& p, DeputyInjector& injector, ThreadStops& stops, int option,
+                                    uint64_t value) {
+    auto instruction = tracee::syscall_instruction_in(HomeTid(p.pid.value));
+    if (!instruction && p.vdsos && p.vdsos->machines.start)
+        instruction = p.vdsos->machines.start + tracee::syscall_offset_in_vdso().value_or(0);
+    for (const auto& [tid, t] : p.threads) {
+        user_regs_struct regs{};
+        bool is_behind_call = tracee::registers(tid, regs) && static_cast<int64_t>(regs.orig_rax) >= 0 &&
+                              begins_again(-static_cast<int64_t>(regs.rax));
+        if (!instruction && is_behind_call) instruction = regs.rip - 2;
+    }
+    HomeTid lead(p.pid.value);
+    if (!instruction) return std::nullopt;
+    return injector.call_in_place(lead, *instruction, SYS_prctl, {static_cast<uint64_t>(option), value}, stops[lead]);
+}
+
+Result<ProcessDump> dump_process(DeputyProcess& p, DeputyInjector& injector, ThreadStops& stops,
+                                 const FreezeTerms& terms) {
+    HomeTid lead(p.pid.value);
+    auto vdsos = vdsos_of(lead);
+    auto instruction = tracee::syscall_instruction_in(lead);
+    if (!instruction) return fail("it has unmapped or disabled its vDSO, as valgrind does");
+    auto timers = list_timers(p);
+    if (!timers) return std::unexpected(timers.error());
+    auto image = read_threads(p, vdsos, stops);
+    if (!image) return std::unexpected(image.error());
+    auto remote_cpu = p.remote_cpu;
+    remote_cpu.commit();
+    SavedProcess saved{.home_pid = p.pid.value, .timers = std::move(*timers)};
+    saved.cpu = remote_cpu.total().value_or(CpuTimeUsed());
+    const auto& children = p.usage.children(is_reaped);
+    saved.cpu.childrens_user_us += children.user_us, saved.cpu.childrens_system_us += children.system_us;
+    saved.is_stopped = WSTOPSIG(stops.at(lead)) != SIGTRAP;
+    for (const auto& thread : image->threads) saved.threads.push_back({.cpu = remote_cpu.of_thread(thread.tid)});
+    auto ids = p.ids;
+    CallInjector calls(lead, *instruction, std::bind_front(&DeputyInjector::make_call, &injector));
+    Ranges holes;
+    OMX_TRY(ask_threads(calls, injector, stops, *image, saved, holes));
+    // Under Yama only a process's ancestors could read it. In a restored job the saver owns the user namespace.
+    if (ptrace_scope() != 0 && !ids.is_nested())
+        injector.call_in_place(lead, *instruction, SYS_prctl, {PR_SET_PTRACER, static_cast<uint64_t>(terms.saver)},
+                               stops[lead]);
+    auto as_it_sees = [&](HomeTid& tid) { tid = HomeTid(tid.value ? static_cast<pid_t>(ids.id_of(tid)) : 0); };
+    for (auto& thread : image->threads) as_it_sees(thread.tid);
+    for (auto& signal : image->pending) as_it_sees(signal.tid);
+    image->pid = HomePid(saved.pid = image->threads.front().tid.value);
+    saved.image = encode_frame(*image);
+    if (saved.image.size() > kMaxFrameBytes / 2) return fail("it has too many threads");
+    return ProcessDump{std::move(saved), std::move(holes)};
+}
+
+}  // namespace omx
