@@ -5,16 +5,18 @@ import pathlib
 import re
 
 COMMENT_OR_LITERAL = re.compile(r'''//[^\n]*|/\*.*?\*/|"(?:\\.|[^"\\\n])*"|(?<!\w)'(?:\\.|[^'\\\n])+?\'''', re.S)
+SUFFIXES = (".h", ".cc", ".c", ".S", ".py")
 CLASS_HEAD = re.compile(r"^ *(?:template <.*> )?(class|struct) (\w+)(?: final)?(?: : [^{;]*)? \{", re.M)
 
 
-def closing_brace(code, opening):
-    depth = 0
-    for brace in re.compile("[{}]").finditer(code, opening):
-        depth += 1 if brace[0] == "{" else -1
+def closing_bracket(code, opening):
+    """The place of the brace or parenthesis that closes the one at `opening`."""
+    depth, pair = 0, "{}" if code[opening] == "{" else "()"
+    for bracket in re.compile(f"[{pair}]").finditer(code, opening):
+        depth += 1 if bracket[0] == pair[0] else -1
         if depth == 0:
-            return brace.start()
-    raise ValueError("a brace is not closed")
+            return bracket.start()
+    raise ValueError("a bracket is not closed")
 
 
 def without_nested(code, opening, closing):
@@ -46,27 +48,19 @@ class Class:
             elif part:
                 yield is_public, part
 
-    def methods(self, only_public=False):
-        """The number of its member functions, overloads and constructors included."""
-        return sum(bool(re.match(r"[^=]*\(", member)) and not member.lstrip().startswith("static_assert")
-                   for is_public, member in self._members() if is_public or not only_public)
-
     def public_fields(self):
-        return [member for is_public, member in self._members()
-                if is_public and re.fullmatch(r"\s*(?!enum|struct|using)\w[\w:<>&* ]* \w+\s*(=.*)?", member, re.S)]
+        """Their names. A field of an unnamed struct's type counts once."""
+        for is_public, member in self._members():
+            if is_public and not re.match(r"\s*(enum|struct|class|using|static|friend|template)\b", member):
+                declarators = [part.partition("=")[0] for part in member.split(",")]
+                if "(" not in declarators[0]:
+                    names = (re.search(r"(\w+)\s*(\[.*\]|: \d+)?\s*$", each) for each in declarators)
+                    yield from (name[1] for name in names if name and name[1] not in ("const", "noexcept"))
 
     def writable_results(self):
         """Its public methods that return a pointer or reference through which it could be changed."""
         return [member for is_public, member in self._members()
                 if is_public and re.match(r"[^(=]*[&*] \w+\(", member) and not re.match(r"[^(]*\bconst ", member)]
-
-    def callbacks(self):
-        """The number of its std::function members, those of nested structs included."""
-        return len(re.findall(r"^\s*std::function<[^;]*>\s+\w+(?: = .*)?;", without_nested(self.body, "(", ")"), re.M))
-
-    def referenced_classes(self):
-        found = (re.fullmatch(r"\s*(?:const )?(\w+)[&*] \w+_\s*(?:=.*)?", member) for _, member in self._members())
-        return {match[1] for match in found if match}
 
 
 class Source:
@@ -86,7 +80,7 @@ class Source:
         return [pathlib.Path(name) for name in re.findall(r'^#\s*include "(.*)"', self.text, re.M)]
 
     def classes(self):
-        return [Class(head[2], self.path, self.code[head.end():closing_brace(self.code, head.end() - 1)],
+        return [Class(head[2], self.path, self.code[head.end():closing_bracket(self.code, head.end() - 1)],
                       head[1] == "struct") for head in CLASS_HEAD.finditer(self.code)]
 
     def top_level_types(self):
@@ -99,4 +93,4 @@ class Source:
 
 def read_sources(root, folders):
     paths = (path for folder in folders for path in sorted((root / folder).rglob("*")))
-    return [Source(root, path.relative_to(root)) for path in paths if path.suffix in (".h", ".cc", ".c", ".S")]
+    return [Source(root, path.relative_to(root)) for path in paths if path.suffix in SUFFIXES]

@@ -1,5 +1,7 @@
 """Tests of the lint, the structure test and the test driver, each on a checkout or build of its own."""
+import contextlib
 import pathlib
+import pty
 import runpy
 import shutil
 import subprocess
@@ -108,10 +110,24 @@ class Tiers(InDirectory):
 
     def test_totals_are_last_and_skipped_tests_are_named(self):
         lines = self.driver([("good", "true", ["a"]), ("bad", "echo the reason; false", ["a"]),
-                             ("absent", "exit 77", ["waiting"]), ("long", "false", ["soak", "waiting"])],
+                             ("absent", "exit 77", ["alone"]), ("long", "false", ["soak", "alone"])],
                             "build", status=1)
         self.assertEqual(lines[-4:],
                          ["  the reason", "failed: bad", "skipped: absent", "1 passed, 1 failed, 1 skipped"])
+
+    def test_a_terminal_gets_one_line_with_the_time_left(self):
+        self.driver([("good", "true", ["a"]), ("bad", "false", ["a"]), ("last", "true", ["alone"])], "build", status=1)
+        screen, terminal = pty.openpty()
+        with open(screen, "rb", 0) as shown:
+            with open(terminal, "wb") as errors:
+                subprocess.run([sys.executable, ROOT / "tests/tiers/run", "build"], cwd=self.directory,
+                               stdout=subprocess.DEVNULL, stderr=errors, check=False)
+            text = b""
+            with contextlib.suppress(OSError):  # That is how a closed terminal ends.
+                while more := shown.read(4096):
+                    text += more
+        self.assertRegex(text, rb"\rtests: 3 of 3 done, 1 failed, under a minute left")
+        self.assertNotIn(b"\n", text)
 
     def test_a_name_that_matches_no_test_is_a_failure(self):
         self.driver([("good", "true", ["a"])], "build", "god", status=1)
@@ -143,34 +159,31 @@ class Structure(InDirectory):
         self.append("supervisor/cli/status/ps.cc", '#include "supervisor/job/loop/job.h"\n')
         self.replace("tests/structure/rules.toml", "upward_includes = [", 'upward_includes = [["a.cc", "b.h"],')
         self.write("remote/stray.cc", "")
-        self.replace("supervisor/job/loop/job.h", "private:", "private:" + "void more(int);" * 40)
-        self.write("remote/base/big.h", "class Big {\n" + "int get() const { return 1; }\n" * 61 + "};\n")
         self.append("supervisor/cli/status/ps.cc", "void FileServer::elsewhere() {}\n")
         self.write("remote/base/twice.h", "struct JobSetup {};\n")
-        self.replace("supervisor/files/contents/file_server.h", "private:", "void wider();\nprivate:\nfriend class Job;")
-        self.replace("supervisor/links/node/old_copies.h", "private:", "private:\nDetacher& detacher_;")
-        self.write("remote/fs/hub.h", "class Hub {\n    Restorer& restorer_;\n};\n")
+        self.replace("supervisor/files/contents/file_server.h", "private:", "private:\nfriend class Job;")
+        self.write("remote/base/long.h", "\n" * 501)
+        self.replace("supervisor/job/loop/job.h", "requests_{}", "requests_{[this] { hear_link(); }}")
+        self.replace("remote/worker/worker.h", "std::bind_front(&GuestLimits::suspend_for_home, &limits_)", "{}")
+        self.replace("remote/process/records/guest.h", "struct GuestThread {", "struct GuestThread {\n    int one, two;")
         self.append("supervisor/migration/to_home/stays.cc", "void go(DeputyProcess& p) { p.homecoming.reset(); }\n")
         self.replace("supervisor/process/state/process_state.h", "public:", "public:\n    bool is_away = false;")
         self.append("supervisor/forwarding/signals/woken.cc", '#include "supervisor/lifecycle/detach/detacher.h"\n')
         self.append("remote/migration/stays.cc", "void reset(Homing& h) { h.state = MigrationState(kind); }\n")
-        self.replace("supervisor/files/mappings/large_mappings.h", "private:", "private:\n    std::function<void()> callback_;")
         self.replace("supervisor/process/state/deputy_call.h", "public:", "public:\n    bool is_open = false;")
         self.replace("remote/process/state/forwarded_call.h", "public:", "public:\n    GuestCall& edit();")
         self.append("remote/process/state/forwarded_call.cc", "#include <unistd.h>\n")
-        for number in range(36):
-            self.write(f"remote/time/file{number}.cc", "")
-        self.append("docs/internals/design.md", "See supervisor/gone.cc.\n")
+        self.append("docs/internals/design.md", "See supervisor/gone.cc and remote/gone/.\n")
         self.append("docs/guide/faq.md", "See [a page](gone.md) and [a section](install.md#gone).\n")
         self.write("docs/guide/unlisted.md", "# Unlisted\n")
         said = self.call(sys.executable, ROOT / "tests/structure/run", "--root", self.directory, status=1)
-        expected = ["ProcessState lets others", "woken.cc: includes supervisor/lifecycle", "supervisor: a cycle has",
+        expected = ["ProcessState lets others", "woken.cc: includes supervisor/lifecycle",
                     "result.cc: includes protocol/transport/link.h", "ps.cc: includes supervisor/job/loop/job.h",
-                    "a.cc no longer includes b.h", "stray.cc: its folder is in no layer", "and may have 40",
-                    "Big has 61 methods", "ps.cc: defines a method of FileServer", "JobSetup is also defined",
-                    "FileServer has public =", "FileServer has a friend", "OldCopies has references =",
-                    "Hub refers to components", "replaces the record", "replaces the state of a migration",
-                    "remote/time: has", "design.md: names supervisor/gone.cc", "LargeMappings has callbacks =",
+                    "a.cc no longer includes b.h", "stray.cc: its folder is in no layer",
+                    "ps.cc: defines a method of FileServer", "JobSetup is also defined", "FileServer has a friend",
+                    "lines has risen", "largest_cycle.Job has risen", "largest_cycle.Worker has fallen",
+                    "public_fields has risen", "replaces the record", "replaces the state of a migration",
+                    "design.md: names supervisor/gone.cc", "design.md: names remote/gone/",
                     "DeputyCall lets others write", "ForwardedCall lets others write", "must do no I/O",
                     "gone.md, which does not exist", "install.md#gone, but that page has no such heading",
                     "unlisted.md: is not in the index"]
