@@ -1,6 +1,7 @@
 project('omxsup', 'cpp', 'c',
   version: '0.4.0', license: 'GPL-2.0-or-later', meson_version: '>=1.0',
-  default_options: ['c_std=gnu11', 'warning_level=3', 'optimization=2', 'debug=false', 'b_ndebug=false', 'strip=true'])
+  default_options: ['c_std=gnu11', 'warning_level=3', 'optimization=2', 'debug=false', 'b_ndebug=false', 'b_staticpic=false',
+    'strip=true'])
 
 if host_machine.cpu_family() != 'x86_64' or host_machine.system() != 'linux'
   error('omxsup runs on x86-64 Linux only: it forwards that kernel interface and no other')
@@ -50,9 +51,16 @@ if not meson.get_compiler('cpp').has_header('doctest/doctest.h')
 endif
 threads_dep = dependency('threads')
 
-unity_template = files('protocol/pch/unity.cc.in')
+# A group of folders is compiled as one unit (docs/internals/architecture.md#the-build).
+write_unit = [find_program('protocol/pch/write-unit'), meson.project_source_root()]
 # g++ takes every included file for a header, in which a member of a file-local type would be a mistake.
-unity_arguments = ['-Wno-subobject-linkage']
+# Its garbage collector first runs at 800 MB, and then often enough to keep the largest unit below 1.5 GiB.
+unity_arguments = cxx.get_id() != 'gcc' ? [] : ['-Wno-subobject-linkage', '--param=ggc-min-heapsize=800000',
+  '--param=ggc-min-expand=30']
+# The supervisor and the node pass events on between system calls. Small code does that as fast, and compiles sooner.
+# At -Os g++ takes the value of a checked std::optional for uninitialised.
+small_code = get_option('optimization') == '2' ? ['optimization=s'] : []
+small_code_arguments = unity_arguments + (cxx.get_id() == 'gcc' ? ['-Wno-maybe-uninitialized'] : [])
 
 subdir('protocol')     # table, frames, link: depends on nothing of ours
 subdir('loader')       # images: depends on protocol

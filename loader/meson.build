@@ -55,34 +55,14 @@ foreach name, object : {'stub_elf': stub, 'runner_code': runner, 'our_vdso': vds
   blobs += custom_target(name, input: object, output: name + '.cc', command: [embed, '@INPUT@', '@OUTPUT@', name])
 endforeach
 
-loader_sources = [
-  'os/address_gaps.cc', 'os/address_ranges.cc', 'os/cpu.cc', 'os/cpu_usage.cc', 'os/dynamic_names.cc',
-  'os/automounts.cc', 'os/container_root.cc', 'os/local_files.cc', 'os/mount_kinds.cc', 'os/process_locks.cc',
-  'os/memory_left.cc', 'os/scheduling.cc', 'os/task_stat.cc', 'os/task_status.cc', 'os/vdso_symbols.cc',
-  'image/cpu_timers.cc', 'image/image.cc', 'image/remote_regions.cc', 'image/image_check.cc', 'image/protection_keys.cc', 'image/thread_state.cc',
-  'image/cpu_needs.cc', 'image/hard_limits.cc', 'image/region_calls.cc', 'image/signal_vectors.cc', 'image/vector_state.cc',
-  'procfs/core_limit.cc', 'procfs/mapped_file_id.cc', 'procfs/maps.cc', 'procfs/proc_files.cc', 'procfs/warm_up.cc',
-  'tracing/asleep.cc', 'tracing/breakpoint.cc', 'tracing/call_injector.cc',
-  'tracing/next_stop.cc', 'tracing/resumed_call.cc', 'tracing/tracee.cc',
-  'pages/checkpoint_digests.cc', 'pages/family.cc', 'pages/staged_digests.cc', 'pages/staging.cc', 'pages/write_tracker.cc',
-  'pages/kept_pages.cc', 'pages/page_digests.cc', 'pages/page_source.cc', 'pages/precopy.cc', 'pages/room_filler.cc',
-  'pages/send_pages.cc', 'pages/shared_parts.cc',
-  'vdso/leave_vdsos.cc', 'vdso/node_vdso.cc', 'vdso/our_vdso.cc', 'vdso/rest_call.cc', 'vdso/vdso_detours.cc',
-  'dump/capture.cc', 'dump/handler_frames.cc',
-  'dump/common_files.cc', 'dump/guest_capture.cc', 'dump/held_files.cc', 'dump/home_capture.cc',
-  'dump/mapped_files.cc', 'dump/mapping_locks.cc', 'dump/original_files.cc', 'dump/own_pages.cc', 'dump/proc_view.cc',
-  'restore/island_file.cc', 'restore/plan_writer.cc', 'restore/restore.cc', 'restore/signal_frame.cc',
-]
-# Each folder is compiled as one unit (docs/internals/architecture.md).
-folders = {}
-foreach source : loader_sources
-  folder = source.split('/')[0]
-  folders += {folder: folders.get(folder, '') + '#include "loader/@0@"\n'.format(source)}
-endforeach
 units = []
-foreach folder, includes : folders
-  units += configure_file(input: unity_template, output: 'all_' + folder + '.cc', configuration: {'includes': includes})
+foreach name, paths : {
+  'image': 'os image procfs !os/dynamic_names.cc',
+  'dump': 'tracing vdso dump restore pages',
+}
+  units += configure_file(output: 'all_' + name + '.cc', command: write_unit + ['loader'] + paths.split(), capture: true)
 endforeach
-loader_lib = static_library('loader', units, blobs, cpp_args: unity_arguments,
+# A file-local name of dynamic_names.cc collides with one of the table of system calls.
+loader_lib = static_library('loader', units, 'os/dynamic_names.cc', blobs, cpp_args: unity_arguments,
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [protocol_dep, digest_dep])
 loader_dep = declare_dependency(link_with: loader_lib, dependencies: [protocol_dep])

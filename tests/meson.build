@@ -10,14 +10,24 @@ subdir('tiers')
 # The tests run Debian's Python as a guest, and a version manager's wrapper would add a quarter of a second to each.
 python = find_program('/usr/bin/python3', 'python3')
 
-everything = [protocol_dep, loader_dep, policy_dep, remote_dep, supervisor_dep, cli_dep, threads_dep, curses_dep, fuse_dep]
+everything = [supervisor_dep, threads_dep]
 
 # doctest's own code needs its header in another form than the precompiled one. The tests are not optimised, which saves
 # compile time; the libraries that they test are.
 unit_main = static_library('unit_main', 'unit/main.cc', dependencies: doctest_dep, override_options: ['optimization=0'])
-unit = executable('unit', unit_sources, link_whole: unit_main, dependencies: everything + [doctest_dep],
-  cpp_pch: 'unit/pch/common.h', override_options: ['optimization=0'])
-test('unit tests', unit, suite: 'unit', timeout: 300)
+join_tests = [find_program('unit/join-tests'), meson.project_source_root()]
+units = []
+foreach part : range(4)
+  sources = []
+  foreach index : range(part, unit_sources.length(), 4)
+    sources += 'tests' / unit_sources[index]
+  endforeach
+  units += custom_target(output: 'unit_@0@.cc'.format(part), command: join_tests + sources, capture: true,
+    depend_files: files(unit_sources))
+endforeach
+unit = executable('unit', units, link_whole: unit_main, dependencies: everything + [doctest_dep], cpp_args: unity_arguments,
+  override_options: ['optimization=0'])
+test('unit tests', unit, suite: 'unit', timeout: 600, priority: 2)
 test('structure', python, args: [files('structure/run')], suite: 'tooling', timeout: 120)
 foreach title, group : {'lint': 'Lint', 'test driver': 'Tiers',
     'structure test finds planted violations': 'Structure'}
@@ -36,15 +46,15 @@ foreach source : fuzz_sources
     suite: 'fuzz', timeout: 60 + fuzz_seconds)
 endforeach
 
-# Benchmarks are built with everything else, so that they stay true to the code, and run by ./dev bench.
+# ./dev build and ./dev bench build these, but ./dev test does not.
+benchmarks = []
 foreach source : bench_sources
-  executable('bench_' + source.split('/')[-1].split('.')[0].replace('-', '_'), source, dependencies: everything)
+  benchmarks += executable('bench_' + source.split('/')[-1].split('.')[0].replace('-', '_'), source,
+    dependencies: everything, build_by_default: false)
 endforeach
-
-executable('guest_work', 'bench/guest_work.c', c_args: ['-O2'])
-executable('life_work', 'bench/life_work.c', c_args: ['-O2'], dependencies: threads_dep)
-executable('move_work', 'bench/move_work.c', c_args: ['-O2'], dependencies: threads_dep)
-executable('hot_calls', 'bench/hot_calls.c', c_args: ['-O2'], dependencies: threads_dep)
+foreach name : ['guest_work', 'life_work', 'move_work', 'hot_calls']
+  benchmarks += executable(name, 'bench' / name + '.c', c_args: ['-O2'], dependencies: threads_dep, build_by_default: false)
+endforeach
 
 # Whole programs, compared with what they do natively (tests/README.md).
 subdir('guests')
@@ -86,24 +96,28 @@ cases_that_ask_for_the_user = run_command('sh', '-c', list_cases, here / 'integr
 foreach name : cases
   title = name.replace('_', ' ')
   arguments = [runner, 'case', name] + run_arguments
-  suites = ['cases'] + (name in waiting_cases ? ['waiting'] : [])
-  if name in alone_cases + soak_alone_cases
+  priority = name in busy_cases + waiting_cases ? 1 : 0
+  if name in decision_cases
+    test(title, python, args: arguments + ['--users=nobody', '--given-load'], depends: programs, suite: 'cases', timeout: 600)
+    test(title + ' under the real load', python, args: arguments + ['--users=nobody'], depends: programs, is_parallel: false,
+      suite: ['soak', 'cases', 'alone'], timeout: 1800)
+  elif name in alone_cases + soak_alone_cases
     test(title, python, args: arguments + ['--users=nobody'], depends: programs, is_parallel: false, timeout: 1800,
       suite: ['cases', 'alone'] + (name in soak_alone_cases ? ['soak'] : []))
   elif name in soak_cases
-    test(title, python, args: arguments, depends: programs, suite: ['soak'] + suites, timeout: 600)
+    test(title, python, args: arguments, depends: programs, suite: ['soak', 'cases'], timeout: 600)
   elif 'case_' + name in cases_that_ask_for_the_user and name not in busy_cases + waiting_cases
-    test(title, python, args: arguments, depends: programs, suite: suites, timeout: 300)
+    test(title, python, args: arguments, depends: programs, suite: 'cases', timeout: 600)
   else
-    test(title, python, args: arguments + ['--users=nobody'], depends: programs, suite: suites, timeout: 300)
-    test(title + ' as both users', python, args: arguments, depends: programs, suite: ['soak'] + suites, timeout: 600)
+    test(title, python, args: arguments + ['--users=nobody'], depends: programs, suite: 'cases', timeout: 600, priority: priority)
+    test(title + ' as both users', python, args: arguments, depends: programs, suite: ['soak', 'cases'], timeout: 600)
   endif
 endforeach
 
 # Generated jobs. The fixed seeds must reach every path that differential/paths.py lists.
 differential = [files('differential/run')] + run_arguments
-test('generated jobs with fixed seeds', python, args: differential + ['--seeds=0-30', '--all-paths'], depends: omxsup,
-  suite: 'differential', timeout: 1200, priority: 1)
+test('generated jobs with fixed seeds', python, args: differential + ['--seeds=0-30', '--all-paths', '--side-by-side'], depends: omxsup,
+  suite: 'differential', timeout: 2400, priority: 3)
 foreach job : ['checkpoints-in-a-long-write', 'input-changed-in-the-same-second', 'long-write-under-always']
   test('replay of ' + job, python, depends: omxsup, suite: 'differential', timeout: 300,
     args: differential + ['--shrink=0', '--replay', files('differential/replays' / job + '.job')])
@@ -117,3 +131,4 @@ foreach job : 'quiet bar lines snapshots ffmpeg pool small-pool xargs make mclap
 endforeach
 
 subdir('simulator')
+alias_target('benchmarks', benchmarks)

@@ -23,7 +23,7 @@ struct HandlerFrame {
     uint64_t vectors;
 };
 
-bool has(const AddressRange& range, uint64_t address) { return range.start <= address && address < range.end; }
+bool contains(const AddressRange& range, uint64_t address) { return range.start <= address && address < range.end; }
 
 bool is_main_stack(const Region& region) { return region.kind == RegionKind::stack; }
 bool is_main_stack(const MapsEntry& mapping) { return mapping.path == "[stack]"; }
@@ -54,11 +54,12 @@ std::vector<HandlerFrame> frames_in(HomePid pid, AddressRange stack) {
     return frames;
 }
 
-// Those on the stack in use and, if that is an alternate stack, on the one that the thread has left for it.
+// Those on the stack in use and, if that is an alternate stack, on the one that the thread contains left for it.
 std::vector<HandlerFrame> frames_of(HomePid pid, const auto& regions, uint64_t pointer) {
     auto frames = frames_in(pid, {pointer, end_of_stack(regions, pointer)});
     auto entry = std::ranges::find_if(frames, [&](const HandlerFrame& frame) {
-        return has(frame.alternate_stack(), pointer) && !has(frame.alternate_stack(), frame.registers[REG_RSP]);
+        return contains(frame.alternate_stack(), pointer) &&
+               !contains(frame.alternate_stack(), frame.registers[REG_RSP]);
     });
     if (entry == frames.end()) return frames;
     uint64_t former = entry->registers[REG_RSP];
@@ -69,8 +70,8 @@ std::vector<HandlerFrame> frames_of(HomePid pid, const auto& regions, uint64_t p
 
 }  // namespace
 
-// The frame of a handler that has returned may still lie in an unused buffer, but the thread has its mask again. With
-// SA_NODEFER the mask tells nothing, so then every frame counts.
+// The frame of a handler that contains returned may still lie in an unused buffer, but the thread contains its mask
+// again. With SA_NODEFER the mask tells nothing, so then every frame counts.
 bool has_handler_over(HomePid pid, const Image& image, const Vdsos& vdsos) {
     bool masks_tell = std::ranges::none_of(image.actions, [](auto& action) { return action.flags & SA_NODEFER; });
     return std::ranges::any_of(image.threads, [&](const ThreadState& thread) {
@@ -78,7 +79,7 @@ bool has_handler_over(HomePid pid, const Image& image, const Vdsos& vdsos) {
         return std::ranges::any_of(frames_of(pid, image.regions, thread.regs.rsp), [&](const HandlerFrame& frame) {
             uint64_t returns_to = frame.registers[REG_RIP];
             bool has_returned = masks_tell && frame.registers[REG_OLDMASK] == thread.blocked;
-            return !has_returned && (has(vdsos.machines, returns_to) || has(vdsos.ours, returns_to));
+            return !has_returned && (contains(vdsos.machines, returns_to) || contains(vdsos.ours, returns_to));
         });
     });
 }

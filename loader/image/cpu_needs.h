@@ -3,10 +3,10 @@
 #pragma once
 #include <optional>
 #include <string>
-#include <tuple>
 #include <vector>
 
 #include "loader/os/cpu.h"
+#include "protocol/cluster/codec.h"
 
 namespace omx {
 
@@ -31,8 +31,7 @@ public:
     [[nodiscard]] Status check(const CpuFeatures& node, const CpuFeatures& home) const;
     // A node must have at least one feature of each of these.
     [[nodiscard]] const std::vector<CpuFeatures>& suspects() const { return suspects_; }
-    auto fields() { return std::tie(set_, suspects_); }
-    [[nodiscard]] auto fields() const { return std::tie(set_, suspects_); }
+    OMX_FIELDS(set_, suspects_)
 
 private:
     std::optional<CpuFeatures> set_;  // None: all of home's.

@@ -25,13 +25,13 @@ ProcessUsage smooth(const ProcessUsage& old, const ProcessUsage& now) {
 
 // A node counts a process's memory in another way than home, so figures from two places say nothing about growth.
 void follow_growth(ProcessRecord& record, const ProcessReport& report, double now) {
-    constexpr double kLagS = 1.5;
+    constexpr double kGrowthLagS = 1.5;
     const auto& old = record.report;
     double interval_s = now - record.reported;
     if (report.program != old.program) record.growth = 0;
     if (!old.measured || !report.measured || report.node != old.node || interval_s <= 0) return;
     double rate = (report.memory_bytes - old.memory_bytes) / interval_s;
-    record.growth += static_cast<float>((rate - record.growth) * (1 - std::exp(-interval_s / kLagS)));
+    record.growth += static_cast<float>((rate - record.growth) * (1 - std::exp(-interval_s / kGrowthLagS)));
 }
 
 // A supervisor of release 0.2 does not tell the next one what the process has met.

@@ -6,7 +6,7 @@
 namespace omx {
 namespace {
 
-constexpr double kWindowS = 2, kLeastSpanS = 1, kForgetS = 120;
+constexpr double kGrowthWindowS = 2, kLeastSpanS = 1, kForgetGrowthS = 120;
 constexpr double kStallingShare = 0.1;
 constexpr float kNoticeableBytes = 4 * kMib;
 
@@ -32,9 +32,10 @@ void MemoryGauge::record(const MemoryStatus& status, double now) {
 
 void MemoryGauge::follow_trend(const Sample& sample) {
     const auto& last = samples_.back();
-    grown_ = std::max(0.0, grown_ * std::exp((last.time - sample.time) / kForgetS) + last.available - sample.available);
+    grown_ = std::max(
+        0.0, grown_ * std::exp((last.time - sample.time) / kForgetGrowthS) + last.available - sample.available);
     samples_.push_back(sample);
-    while (samples_.size() > 2 && sample.time - samples_[1].time >= kWindowS) samples_.pop_front();
+    while (samples_.size() > 2 && sample.time - samples_[1].time >= kGrowthWindowS) samples_.pop_front();
     const auto& first = samples_.front();
     double span_s = std::max(kLeastSpanS, sample.time - first.time);
     growth_ = std::max(0.0, (first.available - sample.available) / span_s);
@@ -45,7 +46,7 @@ void MemoryGauge::follow_trend(const Sample& sample) {
 // Memory that a move brings or takes is no trend, so the trend from before it is kept.
 void MemoryGauge::extend_trend(const Sample& sample) {
     grown_ += growth_ * (sample.time - samples_.back().time);
-    samples_ = {{sample.time - kWindowS, sample.available + growth_ * kWindowS, sample.stalled_s}, sample};
+    samples_ = {{sample.time - kGrowthWindowS, sample.available + growth_ * kGrowthWindowS, sample.stalled_s}, sample};
     is_stalling_ = false;
 }
 

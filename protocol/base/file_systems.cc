@@ -12,11 +12,11 @@
 namespace omx {
 namespace {
 
-using Place = FileSystem::Place;
+using Storage = FileSystem::Place;
 using Stamps = FileSystem::Stamps;
 using Leases = FileSystem::Leases;
 
-constexpr FileSystem kDisk{.place = Place::local,
+constexpr FileSystem kDisk{.place = Storage::local,
                            .stamps = Stamps::stores,
                            .leases = Leases::all_writers,
                            .notifies = true,
@@ -28,30 +28,30 @@ constexpr FileSystem kBtrfs = [] {
     btrfs.has_unique_inodes = false;
     return btrfs;
 }();
-constexpr FileSystem kTmpfs{.place = Place::local,
+constexpr FileSystem kTmpfs{.place = Storage::local,
                             .stamps = Stamps::writes,
                             .leases = Leases::all_writers,
                             .notifies = true,
                             .has_one_page_cache = true,
                             .has_unique_inodes = true};
-constexpr FileSystem kOverlay{.place = Place::local,
+constexpr FileSystem kOverlay{.place = Storage::local,
                               .stamps = Stamps::stores,
                               .leases = Leases::descriptors,
                               .notifies = true,
                               .copies_up = true,
                               .has_one_page_cache = true};
-constexpr FileSystem kImage{.place = Place::local,
+constexpr FileSystem kImage{.place = Storage::local,
                             .stamps = Stamps::immutable,
                             .leases = Leases::all_writers,
                             .notifies = true,
                             .has_stable_offsets = true,
                             .has_unique_inodes = true};
 // A rollback or a receive changes a mounted ZFS dataset without an event.
-constexpr FileSystem kOtherDisk{.place = Place::local, .stamps = Stamps::stores, .leases = Leases::all_writers};
-constexpr FileSystem kOnlyLocal{.place = Place::local};
+constexpr FileSystem kOtherDisk{.place = Storage::local, .stamps = Stamps::stores, .leases = Leases::all_writers};
+constexpr FileSystem kOnlyLocal{.place = Storage::local};
 // Its daemon changes it by ordinary calls. It is not local, because a lookup may wait for that daemon.
 constexpr FileSystem kAutofs{.notifies = true};
-constexpr FileSystem kNetwork{.place = Place::network, .stamps = Stamps::on_server};
+constexpr FileSystem kNetwork{.place = Storage::network, .stamps = Stamps::on_server};
 
 struct FileSystemRow {
     std::string_view name;
@@ -118,7 +118,7 @@ bool has_file_server(std::string_view name, bool has_block_device) {
          "hugetlbfs", "nsfs",   "bpf",      "tracefs",     "debugfs", "securityfs", "selinuxfs",
          "configfs",  "pstore", "efivarfs", "binfmt_misc", "fusectl", "rootfs"});
     constexpr auto kSharedDisks = std::to_array<std::string_view>({"gfs2", "ocfs2"});
-    if (auto place = file_system_named(name).place; place != Place::unknown) return place == Place::network;
+    if (auto place = file_system_named(name).place; place != Storage::unknown) return place == Storage::network;
     if (std::ranges::count(kKernelsOwn, name)) return false;
     return !has_block_device || name.starts_with("fuse") || std::ranges::count(kSharedDisks, name);
 }
@@ -131,7 +131,7 @@ std::chrono::nanoseconds age_of_change(const struct stat& file) {
 // The slowest kernel ticks every 10 ms. A server stamps by its own clock, which may be behind ours.
 bool has_distinct_ctime(const struct stat& file, const FileSystem& system) {
     using namespace std::chrono_literals;
-    return age_of_change(file) >= (system.place == Place::network ? 60s : file.st_ctim.tv_nsec ? 20ms : 2s);
+    return age_of_change(file) >= (system.place == Storage::network ? 60s : file.st_ctim.tv_nsec ? 20ms : 2s);
 }
 
 // A ctime with nanoseconds is a moment at which a kernel changed the file. Tools that build images write whole seconds,

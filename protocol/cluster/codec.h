@@ -3,22 +3,24 @@
 #include <array>
 #include <cmath>
 #include <optional>
-#include <tuple>
 #include <variant>
 
 #include "protocol/base/bytes.h"
 #include "protocol/base/text.h"
 
-// Lists the members of a message in wire order.
-#define OMX_FIELDS(...)                             \
-    auto fields() { return std::tie(__VA_ARGS__); } \
-    auto fields() const { return std::tie(__VA_ARGS__); }
+// Lists the members of a message in wire order. These are templates, so only a unit that encodes it pays for them.
+#define OMX_FIELDS(...)                                         \
+    void visit_fields(auto&& visitor) { visitor(__VA_ARGS__); } \
+    void visit_fields(auto&& visitor) const { visitor(__VA_ARGS__); }
 
 namespace omx::codec {
 
 constexpr size_t kMaxTextBytes = 1024;
 // Measurements are never negative, and this bound keeps their sums and products finite.
 constexpr float kMaxMeasure = 1e15F;
+
+template <class T>
+concept HasFields = requires(T& value) { value.visit_fields(nullptr); };
 
 template <class T>
 constexpr bool is_vector = false;
@@ -31,8 +33,8 @@ constexpr bool is_variant<std::variant<T...>> = true;
 
 template <class T>
 void put(Writer& out, const T& value) {
-    if constexpr (requires { value.fields(); }) {
-        std::apply([&](const auto&... field) { (put(out, field), ...); }, value.fields());
+    if constexpr (HasFields<T>) {
+        value.visit_fields([&](const auto&... field) { (put(out, field), ...); });
     } else if constexpr (is_variant<T>) {
         out.put(static_cast<uint8_t>(value.index()));
         std::visit([&](const auto& chosen) { put(out, chosen); }, value);
@@ -65,8 +67,8 @@ void get_alternative(Reader& in, Variant& value, size_t index) {
 
 template <class T>
 void get(Reader& in, T& value) {
-    if constexpr (requires { value.fields(); }) {
-        std::apply([&](auto&... field) { (get(in, field), ...); }, value.fields());
+    if constexpr (HasFields<T>) {
+        value.visit_fields([&](auto&... field) { (get(in, field), ...); });
     } else if constexpr (is_variant<T>) {
         get_alternative(in, value, in.get<uint8_t>());
     } else if constexpr (is_vector<T>) {

@@ -9,7 +9,7 @@ namespace omx {
 
 namespace {
 
-constexpr uint32_t kMagic = 0x53584d4f;  // "OMXS"
+constexpr uint32_t kSealMagic = 0x53584d4f;  // "OMXS"
 constexpr uint16_t kVersion = 1;
 constexpr std::string_view kCertifies = "gossip key 1", kSeals = "datagram 1";
 constexpr size_t kRevocationsInOne = 10;
@@ -33,7 +33,7 @@ bool GossipCredential::is_from(const PublicKey& cluster) const {
 // A signature over all of it follows. Clocks play no part: `to_run` defeats a replay to another daemon or to a later
 // run of the same one, and `counter` defeats one to the same run.
 struct GossipSeal::Envelope {
-    uint32_t magic = kMagic;
+    uint32_t magic = kSealMagic;
     uint16_t version = kVersion;
     GossipCredential credential;
     uint64_t from_run = 0, to_run = 0, counter = 0, revocations_digest = 0;
@@ -86,7 +86,7 @@ std::optional<GossipSeal::Envelope> GossipSeal::verify(View bytes, double now) {
     if (bytes.size() <= sizeof(Signature) || bytes.size() > kMaxBytes) return std::nullopt;
     auto signed_part = bytes.first(bytes.size() - sizeof(Signature));
     auto envelope = from_bytes<Envelope>(signed_part);
-    if (!envelope || envelope->magic != kMagic || envelope->version != kVersion) return std::nullopt;
+    if (!envelope || envelope->magic != kSealMagic || envelope->version != kVersion) return std::nullopt;
     const auto& credential = envelope->credential;
     if (credential.key == credential_.key) return std::nullopt;
     auto sender = senders_.find(credential.key);

@@ -92,7 +92,7 @@ class Stage:
         os.chmod(self.events, 0o1777)
         self.omxsup = self.reachable(omxsup)
         self.build = os.path.dirname(os.path.dirname(omxsup))
-        self.holds, self.is_held = None, False
+        self.holds, self.is_held, self._test_binary = None, False, None
         self.nodes = {}
         self.network, self.network_leads_to, self.breaks = None, None, 0
         self.keys = {}
@@ -108,13 +108,17 @@ class Stage:
         if self.start(words, cwd=self.directory, stdout=subprocess.DEVNULL).wait() != 0:
             raise RuntimeError("cluster init has failed")
 
+    def test_binary(self):
+        if not self._test_binary:
+            self._test_binary = self.reachable(os.path.join(self.build, "tests", "holds", "omxsup"), "with-holds")
+        return self._test_binary
+
     @contextlib.contextmanager
     def with_hold_points(self):
         """Meanwhile jobs and nodes run the test binary, steered by `self.holds.plan`, and nothing moves at random."""
         if not self.holds:
             self.holds = HoldServer(self.events)
-            self.test_binary = self.reachable(os.path.join(self.build, "tests", "holds", "omxsup"), "with-holds")
-        product, self.omxsup, self.is_held = self.omxsup, self.test_binary, True
+        product, self.omxsup, self.is_held = self.omxsup, self.test_binary(), True
         try:
             yield
         finally:

@@ -1,4 +1,4 @@
-# Which tests are too slow to run in full in ./dev test, and which of them mostly wait. tests/README.md has the rules.
+# Which tests are too slow to run in full in ./dev test, and which need care. tests/README.md has the rules.
 add_test_setup('test', is_default: true, exclude_suites: ['soak'])
 add_test_setup('soak')
 
@@ -74,9 +74,9 @@ soak_cases = '''
   a_restored_mclapply_gives_its_native_result
 '''.split()
 
-# Cases that measure the load of the machine, or hold a process in its exec, which disturbs every search of /proc.
-# They run after all others, one at a time, and as nobody.
-alone_cases = '''
+# Cases about decisions of the balancer and the queue. They run as nobody, on daemons with a given load and speed.
+# The soak also runs them with the product's own meter, one at a time.
+decision_cases = '''
   three_commands_balance_a_job the_demo_shows_a_job_spread programs_are_placed_when_they_start
   jobs_outlive_their_daemon_and_a_dead_node a_node_refuses_a_process_that_does_not_fit
   a_guest_that_outgrows_its_node_goes_to_another guests_yield_cpu_and_memory_to_the_owner
@@ -87,10 +87,13 @@ alone_cases = '''
   separate_jobs_wait_for_memory_and_say_so a_job_keeps_its_queue_while_the_daemon_is_gone forks_wait_for_memory
   tasks_that_wait_for_each_other_all_begin a_guest_returns_for_its_calls_and_leaves_when_it_computes
   tasks_that_read_pipes_wait_for_memory an_ushered_process_that_waits_in_a_read_is_recovered_on_another_node
-  a_process_is_asked_to_move_while_it_waits_for_a_file_server tasks_in_the_queue_are_saved_and_keep_waiting
+  tasks_in_the_queue_are_saved_and_keep_waiting
 '''.split()
 
-# Likewise, but only the soak runs them.
+# Cases that hold a process in its exec, which disturbs every search of /proc. They run last, one at a time.
+alone_cases = ['a_process_is_asked_to_move_while_it_waits_for_a_file_server']
+
+# Cases that measure the load of the machine, or need its CPUs. Only the soak runs them, one at a time.
 soak_alone_cases = '''
   a_node_that_restarts_is_used_again a_process_that_does_io_stays_at_home_or_returns attach_pin_and_balance
   eight_processes_spread_and_stay guests_yield_to_a_nodes_own_users_and_return processes_that_share_memory_move_as_one

@@ -6,8 +6,8 @@
 
 template <class T>
 void fill_message(T& value, uint8_t& next) {
-    if constexpr (requires { value.fields(); }) {
-        std::apply([&](auto&... field) { (fill_message(field, next), ...); }, value.fields());
+    if constexpr (omx::codec::HasFields<T>) {
+        value.visit_fields([&](auto&... field) { (fill_message(field, next), ...); });
     } else if constexpr (omx::codec::is_vector<T>) {
         fill_message(value.emplace_back(), next);
     } else if constexpr (std::is_same_v<T, std::string>) {

@@ -17,6 +17,7 @@ struct Luggage {
     std::set<std::pair<int, char>> pairs;
     std::vector<bool> marks;
     Bytes bulk;
+    bool operator==(const Luggage&) const = default;
     OMX_FIELDS(texts, pairs, marks, bulk)
 };
 
@@ -45,7 +46,7 @@ TEST_CASE_FIXTURE(ParcelSockets, "a parcel carries more values than a socket hol
     REQUIRE(arrived);
     Luggage got;
     arrived->get(got, files);
-    CHECK((got.fields() == sent.fields()));
+    CHECK((got == sent));
     CHECK_FALSE(files.at(0));
     for (size_t i = 1; i < 300; i++) CHECK(lseek(files.at(i)->get(), 0, SEEK_CUR) == i);
     CHECK_FALSE(Parcel::receive(receiver.get()));

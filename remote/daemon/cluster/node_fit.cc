@@ -9,7 +9,7 @@
 namespace omx {
 namespace {
 
-constexpr uint32_t kGreatestPidMax = 1 << 22;
+constexpr uint32_t kKernelPidLimit = 1 << 22;
 
 std::string obstacle_at(const NodeDescription& node, const NodeDescription& home) {
     if (node.submits_only) return "it is admitted only to submit jobs";
@@ -32,7 +32,7 @@ NodeDescription describe_this_node(const NodeOptions& options) {
     if (auto changed = change_features(node.cpu, options.test_cpu); !changed) node.cpu = cpu_features();
     node.pid_max = pid_max_at_least(0).value_or(0);
     // Since Linux 6.14 each pid namespace has a pid_max of its own.
-    node.guest_pid_max = kernel_is_at_least(6, 14) ? kGreatestPidMax : node.pid_max;
+    node.guest_pid_max = kernel_is_at_least(6, 14) ? kKernelPidLimit : node.pid_max;
     node.total_mib = static_cast<uint32_t>(std::min(memory_status(HomePid(getpid())).total, options.max_memory) >> 20);
     if (options.job_memory != kUnlimited)
         node.job_mib = static_cast<uint32_t>(std::clamp<uint64_t>(soft_limit(options.job_memory) >> 20, 1, UINT32_MAX));

@@ -6,7 +6,7 @@
 
 namespace omx {
 
-using enum CachedFile::State;
+using ContentState = CachedFile::State;
 
 namespace {
 
@@ -56,7 +56,7 @@ CachedFiles::File CachedFiles::on_opened(const cache::Opened& opened, Moment mom
     auto file = opened.pin ? find(opened.pin)
                            : std::make_shared<CachedFile>(CachedFile{
                                  .snapshot = SnapshotTime{moment}, .facts = opened.facts, .traits = opened.traits});
-    if (!file || file->state == fetching || opened.content.size() <= file->content.size()) return file;
+    if (!file || file->state == ContentState::fetching || opened.content.size() <= file->content.size()) return file;
     if (file->is_directory() || opened.content.size() <= file->size()) fill(file, opened.content, file->state);
     if (file->pin && file->traits.is_lasting && file->has(file->size())) unstored_.add(file->key(), file->content);
     if (unstored_.bytes() > cache::kMaxContentBytes) store_in_daemon();
@@ -71,7 +71,7 @@ void CachedFiles::fill(const File& file, View content, CachedFile::State state) 
         auto oldest = filled_.front().first.lock();
         if (!oldest) continue;
         oldest->content = Bytes();
-        if (oldest->state != fetching) oldest->state = unasked;
+        if (oldest->state != ContentState::fetching) oldest->state = ContentState::unasked;
     }
     file->content.assign(content.begin(), content.end());
     file->state = state;
@@ -87,24 +87,24 @@ void CachedFiles::ask_daemon(const File& wanted) {
     auto at = wanted->pin ? pinned_.upper_bound(wanted->pin) : pinned_.end();
     for (size_t seen = 0; at != pinned_.end() && seen < kNeighbours && bytes < kMaxBatchBytes; ++at, seen++) {
         const auto& file = at->second;
-        if (file->state != unasked || !is_worth_loading_ahead(*file)) continue;
+        if (file->state != ContentState::unasked || !is_worth_loading_ahead(*file)) continue;
         asked.emplace(file->facts.st_ino, file);
         bytes += file->size();
     }
     FileBatch request;
     for (auto& [inode, file] : asked) {
-        file->state = not_in_daemon;
+        file->state = ContentState::not_in_daemon;
         if (file->traits.is_lasting) request.add(file->key(), {});
     }
     contents_.find_small(request).for_each([&](const FileKey& key, View content) {
         for (auto [each, end] = asked.equal_range(key.inode); each != end; ++each)
             if (each->second->key().same_content(key) && content.size() == key.bytes)
-                fill(each->second, content, present);
+                fill(each->second, content, ContentState::present);
     });
 }
 
 void CachedFiles::fetch(const File& file, uint64_t bytes, const cache::FileReference& source, bool is_awaited) {
-    file->state = fetching;
+    file->state = ContentState::fetching;
     fetches_[++last_fetch_] = file;
     tell_(cache::FetchContent{last_fetch_, source, static_cast<uint32_t>(bytes), is_awaited});
 }
@@ -113,8 +113,8 @@ void CachedFiles::fetch_ahead(PinId after) {
     auto at = pinned_.upper_bound(after);
     for (size_t seen = 0; at != pinned_.end() && seen < kNeighbours; ++at, seen++) {
         auto file = at->second;
-        if (file->state == unasked && is_worth_loading_ahead(*file)) ask_daemon(file);
-        if (file->state == not_in_daemon && is_worth_loading_ahead(*file)) {
+        if (file->state == ContentState::unasked && is_worth_loading_ahead(*file)) ask_daemon(file);
+        if (file->state == ContentState::not_in_daemon && is_worth_loading_ahead(*file)) {
             if (file->size() > credit_bytes_) return;
             credit_bytes_ -= file->size();
             fetch(file, file->size(), {.pin = file->pin}, false);
@@ -126,11 +126,11 @@ void CachedFiles::fetch_ahead(PinId after) {
 void CachedFiles::load(const File& file, uint64_t end, const cache::FileReference& source) {
     // A snapshot of a new file is likely to be outdated before a large one has been read.
     uint64_t max_bytes = file->pin || file->traits.is_lasting ? cache::kMaxContentBytes : kMaxAheadFileBytes / 2;
-    if (file->has(end) || file->state == fetching || file->state == unavailable) return;
+    if (file->has(end) || file->state == ContentState::fetching || file->state == ContentState::unavailable) return;
     bool is_head_enough = end <= cache::kHeadBytes && (is_library(*file) || file->size() > kMaxAheadFileBytes);
     if (is_head_enough) return fetch(file, std::min<uint64_t>(cache::kHeadBytes, file->size()), source, true);
     if (file->size() > max_bytes) return;
-    if (file->state != not_in_daemon) ask_daemon(file);
+    if (file->state != ContentState::not_in_daemon) ask_daemon(file);
     if (file->has(end)) return;
     fetch(file, file->size(), source, true);
     if (!file->pin) return;
@@ -146,8 +146,8 @@ void CachedFiles::note_use(CachedFile& file) {
         // A file that is fetched for that reason earns no credit.
         if (!read_in_images_.emplace(inner_path_of(file.path)).second) return;
     }
-    if (file.state != fetched_ahead) return;
-    file.state = present;
+    if (file.state != ContentState::fetched_ahead) return;
+    file.state = ContentState::present;
     credit_bytes_ = std::min(credit_bytes_ + 2 * file.size(), kMaxCredit);
     if (ahead_until_ < file.pin + 4 * kNeighbours) fetch_ahead(std::max(file.pin, ahead_until_));
 }
@@ -156,12 +156,15 @@ CachedFiles::File CachedFiles::on_content(const cache::FileContent& content) {
     auto entry = fetches_.extract(content.file);
     if (!entry) return nullptr;
     auto& file = entry.mapped();
-    file->state = unavailable;
+    file->state = ContentState::unavailable;
     if (!file->is_valid || content.ctime_ns != file->key().ctime_ns || content.data.size() > file->size() ||
         content.data.empty())
         return file;
     bool is_whole = content.data.size() == file->size();
-    fill(file, content.data, !is_whole ? unasked : file->pin ? fetched_ahead : present);
+    fill(file, content.data,
+         !is_whole   ? ContentState::unasked
+         : file->pin ? ContentState::fetched_ahead
+                     : ContentState::present);
     if (is_whole && file->traits.is_lasting) unstored_.add(file->key(), content.data);
     if (unstored_.bytes() > cache::kMaxContentBytes) store_in_daemon();
     return file;

@@ -432,8 +432,8 @@ bool Delegations::on_reply(Thread& t, const GuestCall& call, const ReplyHead& he
 bool Delegations::on_frame(const Frame& frame) {
     bool is_ours = frame.type == FrameType::delegation;
     freshness_.on_frame(!is_ours && frame.type != FrameType::seen);
-    return !is_ours ||
-           codec::for_each<FromHome>(frame.body, [this](const auto& message) { return take(message), true; });
+    return !is_ours || codec::for_each<delegation::FromHome>(
+                           frame.body, [this](const auto& message) { return take(message), true; });
 }
 
 void Delegations::name_content(Id id, const pieces::ContentId& content) {

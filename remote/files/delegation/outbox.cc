@@ -4,7 +4,7 @@ namespace omx {
 
 using namespace delegation;
 
-void DelegationOutbox::add(const FromNode& message) {
+void DelegationOutbox::add(const delegation::FromNode& message) {
     codec::append(body_, message);
     last_write_ = {};
 }

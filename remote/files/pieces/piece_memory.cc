@@ -6,20 +6,20 @@
 
 namespace omx {
 namespace {
-constexpr size_t kChunkBytes = 16 << 20;
+constexpr size_t kSlabBytes = 16 << 20;
 }  // namespace
 
 PieceMemory::~PieceMemory() {
-    for (auto* chunk : chunks_) munmap(chunk, kChunkBytes);
+    for (auto* chunk : chunks_) munmap(chunk, kSlabBytes);
 }
 
 bool PieceMemory::grow() {
-    void* chunk = mmap(nullptr, kChunkBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    void* chunk = mmap(nullptr, kSlabBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (chunk == MAP_FAILED) return false;
-    madvise(chunk, kChunkBytes, MADV_NOHUGEPAGE);  // The kernel could no longer take pages that it has merged.
-    madvise(chunk, kChunkBytes, MADV_DONTDUMP);
+    madvise(chunk, kSlabBytes, MADV_NOHUGEPAGE);  // The kernel could no longer take pages that it has merged.
+    madvise(chunk, kSlabBytes, MADV_DONTDUMP);
     chunks_.push_back(static_cast<std::byte*>(chunk));
-    for (size_t at = 0; at < kChunkBytes; at += pieces::kPieceBytes) free_.push_back(chunks_.back() + at);
+    for (size_t at = 0; at < kSlabBytes; at += pieces::kPieceBytes) free_.push_back(chunks_.back() + at);
     return true;
 }
 

@@ -66,7 +66,7 @@ bool PieceReader::is_open(uint64_t request, bool at_home) const {
 }
 
 bool PieceReader::on_frame(View body, const std::function<void(const GuardedContent&)>& on_guarded) {
-    const bool is_sound = codec::for_each<FromHome>(body, [&]<class Message>(const Message& message) {
+    const bool is_sound = codec::for_each<pieces::FromHome>(body, [&]<class Message>(const Message& message) {
         if constexpr (std::is_same_v<Message, PieceData>) return take(message, true);
         if constexpr (std::is_same_v<Message, Referral>) return take(message);
         if constexpr (std::is_same_v<Message, GuardedContent>) on_guarded(message);

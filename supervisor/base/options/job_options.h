@@ -33,12 +33,12 @@ struct JobOptions {
     JobOptions& options() { return *this; }
 
     // In place of OMX_FIELDS: a structured binding does not compile if it leaves a member out.
-    static auto members_of(auto& all) {
+    static void visit_members(auto& all, auto& visitor) {
         auto& [a, b, c, d, e, f, g, h, i] = all;
-        return std::tie(a, b, c, d, e, f, g, h, i);
+        visitor(a, b, c, d, e, f, g, h, i);
     }
-    auto fields() { return members_of(*this); }
-    auto fields() const { return members_of(*this); }
+    void visit_fields(auto&& visitor) { visit_members(*this, visitor); }
+    void visit_fields(auto&& visitor) const { visit_members(*this, visitor); }
 };
 
 }  // namespace omx

@@ -1,4 +1,4 @@
-// Writes a job's messages and reports. A local output is written at once. A packed one (host/packed_output.h) is
+// Writes a job's messages and reports. A local output is written at once. A packed one (packed_output.h) is
 // written by a file thread, in the order of the calls. If that fails, the thread says so on `messages`.
 #pragma once
 #include <chrono>

@@ -52,8 +52,8 @@ private:
             put(value.first, value.second);
         } else if constexpr (std::is_trivially_copyable_v<T>) {
             put_raw(&value, sizeof value);
-        } else if constexpr (requires { value.fields(); }) {
-            std::apply([this](const auto&... field) { put(field...); }, value.fields());
+        } else if constexpr (codec::HasFields<T>) {
+            value.visit_fields([this](const auto&... field) { put(field...); });
         } else if constexpr (std::ranges::range<T>) {
             put(value.size());
             for (const auto& each : value) put(each);
@@ -69,8 +69,8 @@ private:
             get(value.first, value.second);
         } else if constexpr (std::is_trivially_copyable_v<T>) {
             get_raw(&value, sizeof value);
-        } else if constexpr (requires { value.fields(); }) {
-            std::apply([this](auto&... field) { get(field...); }, value.fields());
+        } else if constexpr (codec::HasFields<T>) {
+            value.visit_fields([this](auto&... field) { get(field...); });
         } else if constexpr (std::ranges::range<T>) {
             value.clear();
             for (auto left = take<size_t>(); left > 0; left--) get_element(value);

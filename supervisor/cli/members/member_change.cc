@@ -25,8 +25,7 @@ constexpr std::array<OrderedChange, 4> kOrderedChanges{
 // None if its node takes no such order.
 std::optional<Result<std::string>> change_by_order(const ClusterAdmin& admin, const Admission& member,
                                                    const MemberChange& how) {
-    const auto* ordered = std::ranges::find_if(
-        kOrderedChanges, [&](const OrderedChange& each) { return each.change.fields() == how.change.fields(); });
+    const auto* ordered = std::ranges::find(kOrderedChanges, how.change, &OrderedChange::change);
     if (ordered == kOrderedChanges.end()) return std::nullopt;
     std::string failure = "the command has failed there";
     bool has_keys = true;

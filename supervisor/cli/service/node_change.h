@@ -9,6 +9,7 @@ struct NodeChange {
     enum class Action : uint8_t { start, stop, leave };
     Action action = Action::start;
     StuckGuests stuck = StuckGuests::keep;
+    bool operator==(const NodeChange&) const = default;
     OMX_FIELDS(action, stuck)
 };
 

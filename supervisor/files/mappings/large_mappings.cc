@@ -35,7 +35,7 @@ Status LargeMappings::apply(const Fill& fill) {
         }
     }
     Bytes body;
-    codec::append<FromHome>(body, content);
+    codec::append<mapping::FromHome>(body, content);
     link_.send(FrameType::mapping, 0, View(body), Link::Priority::bulk);
     return {};
 }

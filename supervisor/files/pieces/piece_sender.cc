@@ -60,7 +60,7 @@ PieceSender::Run PieceSender::next_run() {
     auto& queue = next->second;
     Run run;
     for (auto piece = queue.front().piece; !queue.empty() && queue.front().piece == piece && run.size() < kMaxPieces;
-         piece.offset += kPieceBytes) {
+         piece.offset += pieces::kPieceBytes) {
         run.push_back(queue.front());
         queue.pop_front();
     }
@@ -99,12 +99,13 @@ void PieceSender::answer(const Run& run, int file, View data, int error) {
         auto sources = directory_ && is_current ? directory_->add_holder(get.piece) : std::vector<PieceSource>();
         if (get.takes_referral && !sources.empty()) {
             auto now = static_cast<uint64_t>(std::chrono::steady_clock::now().time_since_epoch().count());
-            codec::append<FromHome>(referrals, Referral{get.request, digest_of_piece(piece), now, std::move(sources)});
+            codec::append<pieces::FromHome>(referrals,
+                                            Referral{get.request, digest_of_piece(piece), now, std::move(sources)});
             continue;
         }
         // A short read of a file that has not shrunk must not pass for its end.
         if (!error && is_unchanged && !is_whole) error = EIO;
-        codec::append<FromHome>(body_, PieceData{get.request, error, is_current, piece});
+        codec::append<pieces::FromHome>(body_, PieceData{get.request, error, is_current, piece});
         (get.file.is_delegated ? stats_.calls[SYS_read].bytes_in : stats_.file_bytes_fetched) += piece.size();
     }
     unanswered_ -= run.size();

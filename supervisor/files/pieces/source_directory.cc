@@ -65,7 +65,7 @@ Status SourceDirectory::enter(const PieceSource& own) {
 }
 
 std::vector<PieceSource> SourceDirectory::add_holder(const PieceId& piece) {
-    const uint64_t number = hash_of(piece.content) + piece.offset / kPieceBytes;
+    const uint64_t number = hash_of(piece.content) + piece.offset / pieces::kPieceBytes;
     const auto place = kRows * kRowBytes + static_cast<off_t>(number % kSlots * sizeof(HolderSlot));
     HolderSlot before, after{static_cast<uint32_t>(number / kSlots), {own_row_}};
     if (pread(file_.get(), &before, sizeof before, place) != sizeof before || before.tag != after.tag) before = {};

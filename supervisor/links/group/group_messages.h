@@ -179,7 +179,7 @@ struct GroupMessage {
     Body body;
     OMX_FIELDS(from, to, question, body)
 
-    void encode(Writer& out) const { codec::put(out, *this); }
+    void encode(Writer&) const;
 };
 
 }  // namespace omx

@@ -31,7 +31,7 @@ constexpr milliseconds kLateJob = 2s;
 // For ssh to deliver a job's last frames.
 constexpr milliseconds kDrain = 20s;
 // Failed logins may get an address banned, so they become rarer.
-constexpr milliseconds kFirstPause = 250ms, kLongestPause = 8s;
+constexpr milliseconds kFirstRetryPause = 250ms, kLongestRetryPause = 8s;
 // sshd drops connections when more than ten are logging in, and the places may share a jump host.
 constexpr size_t kLoginsAtOnce = 8;
 constexpr char kLoggedIn = '+';
@@ -117,10 +117,10 @@ private:
 
     Status log_in_again() {
         auto rejoined = ssh_.connect(place_, {patience_s_, false}, {kSshRejoin, id_, link_.get()});
-        if (rejoined) return pause_ = kFirstPause, Status();
+        if (rejoined) return pause_ = kFirstRetryPause, Status();
         ssh_.end(0ms);
         if (rejoined.error().code != kSshNodeGone) has_hung_up(link_.get(), pause_);
-        pause_ = std::min(pause_ * 2, kLongestPause);
+        pause_ = std::min(pause_ * 2, kLongestRetryPause);
         return rejoined;
     }
 
@@ -129,7 +129,7 @@ private:
     UniqueFd opener_, listener_;
     UniqueFd link_;  // The job's last connection, which has broken.
     SshSession ssh_;
-    milliseconds pause_ = kFirstPause;
+    milliseconds pause_ = kFirstRetryPause;
 };
 
 // It must hold none of the command's descriptors, or their readers would see the end later.

@@ -38,7 +38,7 @@ std::optional<uint64_t> vdso_of(const DeputyThread& t, ProcessMemory& memory) {
     return vdso && has_our_vdso_at(vdso, memory) ? std::optional(vdso) : std::nullopt;
 }
 
-std::optional<msghdr> message_of(const user_regs_struct& regs, ProcessMemory& memory) {
+std::optional<msghdr> message_in(const user_regs_struct& regs, ProcessMemory& memory) {
     return divisible_message(regs.orig_rax, call_arguments(regs), memory);
 }
 
@@ -74,7 +74,7 @@ bool may_be_interrupted(HomePid pid, const user_regs_struct& regs, ProcessMemory
         case SYS_sendmsg:
         case SYS_recvmsg: {
             int type = socket_type(file_of(pid, regs.rdi));
-            return type && (type != SOCK_STREAM || message_of(regs, memory));
+            return type && (type != SOCK_STREAM || message_in(regs, memory));
         }
         // For a pipe these two wait only before their first byte.
         case SYS_sendfile: {

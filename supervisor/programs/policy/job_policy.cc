@@ -16,7 +16,7 @@
 namespace omx {
 namespace {
 
-constexpr std::chrono::seconds kLookEvery{1};
+constexpr std::chrono::seconds kReloadEvery{1};
 
 ProgramRules rules_of_process(const Policy& policy, HomePid pid, const std::string& path, Steering& steering) {
     auto& name = steering.name;
@@ -70,18 +70,18 @@ JobPolicy::JobPolicy(const JobSetup& setup, Loop& loop, ProcessTable& table, Dep
       rules_(setup.rules),
       read_at_(monotonic_seconds()),
       next_look_(loop, [this] { recall_forbidden(); }) {
-    if (rules_.policy.has_program_rules()) next_look_.ring_in(kLookEvery);
+    if (rules_.policy.has_program_rules()) next_look_.ring_in(kReloadEvery);
 }
 
 void JobPolicy::reread() {
     read_at_ = monotonic_seconds();
     auto loaded = current_policy();
     if (loaded.mistake.empty()) rules_.policy = std::move(loaded.policy);
-    if (rules_.policy.has_program_rules() && !next_look_.is_set()) next_look_.ring_in(kLookEvery);
+    if (rules_.policy.has_program_rules() && !next_look_.is_set()) next_look_.ring_in(kReloadEvery);
 }
 
 bool JobPolicy::has_rules() {
-    if (std::chrono::duration<double>(monotonic_seconds() - read_at_) >= kLookEvery) reread();
+    if (std::chrono::duration<double>(monotonic_seconds() - read_at_) >= kReloadEvery) reread();
     return rules_.policy.has_program_rules();
 }
 
@@ -156,7 +156,7 @@ PlacementRules JobPolicy::for_balancer(DeputyProcess& p) {
 // The policy may have changed, or guests may have forked beyond a limit. Each is asked once, since it may not fit.
 void JobPolicy::recall_forbidden() {
     if (!has_rules()) return;
-    next_look_.ring_in(kLookEvery);
+    next_look_.ring_in(kReloadEvery);
     std::set<HomePid> guests;
     for (const auto& [pid, p] : table_.processes())
         if (p->state.is_remote() && !p->state.is_exiting() && !p->state.is_in_exec() && !p->state.is_held_at_exec())

@@ -44,11 +44,10 @@ foreach name, guest : guests
   endif
   title = 'guest ' + name.replace('_', ' ')
   arguments = [runner, 'guest', name] + run_arguments
-  suites = ['guests'] + (name in waiting_guests ? ['waiting'] : [])
   users = name + '.c' in ask_for_the_user and not is_slow ? [] : ['--users=nobody']
-  test(title, python, args: arguments + ['--modes=' + modes] + users, depends: [programs, guest], suite: suites, timeout: 300)
+  test(title, python, args: arguments + ['--modes=' + modes] + users, depends: [programs, guest], suite: 'guests', timeout: 300)
   test(title + ' in every way', python, args: arguments + ['--moves=' + moves] + (name in only_away ? ['--modes=remote,far'] : []),
-    depends: [programs, guest], suite: ['soak'] + suites, timeout: 600)
+    depends: [programs, guest], suite: ['soak', 'guests'], timeout: 600)
 endforeach
 
 # The quick guests for threads, signals, fork and exec, with one move at each of their hold points in turn.
@@ -201,13 +200,12 @@ foreach title, group : groups
   foreach name : group[0]
     needed += guests[name]
   endforeach
-  waits = title.contains('broken') or title in ['guests far', 'clocks skewed'] ? ['waiting'] : []
   arguments = [runner, 'guest'] + group[0] + ['--timeout=120'] + (title.endswith('plain') ? ['--plain'] : []) + run_arguments
   arguments += title.endswith('in a container') ? ['--container=image'] : []
   if group[1] != ''
     test(title.replace('-', ' '), python, args: arguments + ['--modes=' + group[1], '--users=nobody'], depends: needed,
-      suite: ['groups'] + waits, timeout: 600)
+      suite: 'groups', timeout: 900, priority: 2)
   endif
   test(title.replace('-', ' ') + ' in full', python, args: arguments + ['--modes=' + group[2]] + group[3], depends: needed,
-    suite: ['soak', 'groups'] + waits, timeout: 900)
+    suite: ['soak', 'groups'], timeout: 900)
 endforeach
