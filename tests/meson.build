@@ -71,7 +71,7 @@ foreach script : scripts
   is_central = name in ['make', 'python', 'shell']
   # Title: the options, and whether only the soak runs it.
   ways = {
-    'away and held': [['--modes=remote,held/held-onward', '--users=nobody'], false],
+    'held': [['--modes=held/held-onward', '--users=nobody'], false],
     'at home and away': [['--modes=home,remote', '--users=nobody'], true],
     'in every way': [[], true],
     'balanced': [['--modes=balanced', '--users=nobody'], name != 'make'],
@@ -91,26 +91,25 @@ endforeach
 
 list_cases = '''cd "$0" && sed -n 's/^def case_\([a-z0-9_]*\).*/\1/p' *.py'''
 cases = run_command('sh', '-c', list_cases, here / 'integration', check: true).stdout().split()
-list_cases = '''cd "$0" && awk -F'[ (]' '/^def / { name = $2 } /ctx.user.(uid|name)/ { print name }' *.py'''
+list_cases = '''cd "$0" && awk -F'[ (]' '/^def / { name = $2 } /ctx.user.(uid|name)| journeys[(]ctx/ { print name }' *.py'''
 cases_that_ask_for_the_user = run_command('sh', '-c', list_cases, here / 'integration', check: true).stdout().split()
 foreach name : cases
   title = name.replace('_', ' ')
   arguments = [runner, 'case', name] + run_arguments
-  priority = name in busy_cases + waiting_cases ? 1 : 0
-  if name in decision_cases
-    test(title, python, args: arguments + ['--users=nobody', '--given-load'], depends: programs, suite: 'cases', timeout: 600)
-    test(title + ' under the real load', python, args: arguments + ['--users=nobody'], depends: programs, is_parallel: false,
-      suite: ['soak', 'cases', 'alone'], timeout: 1800)
-  elif name in alone_cases + soak_alone_cases
-    test(title, python, args: arguments + ['--users=nobody'], depends: programs, is_parallel: false, timeout: 1800,
-      suite: ['cases', 'alone'] + (name in soak_alone_cases ? ['soak'] : []))
-  elif name in soak_cases
+  as_nobody = arguments + ['--users=nobody']
+  if name in soak_cases
     test(title, python, args: arguments, depends: programs, suite: ['soak', 'cases'], timeout: 600)
-  elif 'case_' + name in cases_that_ask_for_the_user and name not in busy_cases + waiting_cases
-    test(title, python, args: arguments, depends: programs, suite: 'cases', timeout: 600)
+  elif name in soak_alone_cases
+    test(title, python, args: as_nobody, depends: programs, suite: ['soak', 'cases', 'alone'], is_parallel: false, timeout: 1800)
   else
-    test(title, python, args: arguments + ['--users=nobody'], depends: programs, suite: 'cases', timeout: 600, priority: priority)
-    test(title + ' as both users', python, args: arguments, depends: programs, suite: ['soak', 'cases'], timeout: 600)
+    needs_root_too = 'case_' + name in cases_that_ask_for_the_user and name not in slow_cases + decision_cases + alone_cases
+    is_decision = name in decision_cases
+    test(title, python, args: (needs_root_too ? arguments : as_nobody) + ['--one-in=4'] + (is_decision ? ['--given-load'] : []),
+      depends: programs, suite: ['cases'] + (name in alone_cases ? ['alone'] : []), is_parallel: name not in alone_cases,
+      priority: name in slow_cases ? 1 : 0, timeout: 600)
+    is_alone = is_decision or name in alone_cases
+    test(title + ' in full', python, args: is_alone ? as_nobody : arguments, depends: programs,
+      suite: ['soak', 'cases'] + (is_alone ? ['alone'] : []), is_parallel: not is_alone, timeout: 1800)
   endif
 endforeach
 

@@ -26,6 +26,12 @@ def chosen(mode, name):
     return choices[zlib.crc32(name.encode()) % len(choices)]
 
 
+def sample(items, one_in, seed):
+    """One in so many, and at least one. Consecutive seeds reach them all."""
+    items = list(items)
+    return items[seed % min(one_in, len(items))::one_in]
+
+
 def held_mode(mode):
     """None for a mode that has no hold points."""
     if mode.startswith("held-and-"):

@@ -161,10 +161,10 @@ class Stage:
         return self.nodes[key]
 
     def lose(self, node):
-        """As by a power cut."""
+        """As by a power cut. Another thread may see its effects and ask for a new node before this returns."""
+        self.forget(node)
         node.process.kill()
         node.process.wait()
-        self.forget(node)
 
     def forget(self, node):
         self.nodes = {key: other for key, other in self.nodes.items() if other is not node}

@@ -97,7 +97,7 @@ def case_attached_process_moves_there_and_back(ctx):
 
 def case_attached_while_its_threads_execute(ctx):
     """It may leave or not, and notices nothing of that. And whoever asked for it doesn't wait for what is no more."""
-    for _ in range(4):
+    for _ in ctx.sample(range(4)):
         process = ctx.start([ctx.guest("executes_by_its_threads"), "200"])
         attached = attach(ctx, process.pid)
         ctx.run_beside([ctx.stage.omxsup, "detach", str(process.pid)])               # in vain, if it couldn't leave
@@ -151,7 +151,7 @@ def case_let_go_while_it_makes_a_thread(ctx):
     """One that nobody has seen stop yet, and that executes another program later: it is free, too. Two at once, or it would have
     begun before its maker can be let go."""
     words = ctx.stage.words("remote", [ctx.guest("executes_by_its_threads"), "150", "1"], ["--stats=/dev/null"])
-    for _ in range(20):
+    for _ in ctx.sample(range(20)):
         several = [ctx.start(["env", "AWAIT_INPUT=1", *words]) for _ in range(2)]
         for process in several:
             wait_until(ctx, lambda: place_of(ctx, process.pid), "it is in no job")

@@ -6,6 +6,7 @@ import subprocess
 import time
 
 from harness import flight_records, processes
+from harness.comparison import sample
 from harness.processes import tracer_of
 
 FAR_MODES = ("remote", "local")
@@ -23,6 +24,10 @@ class Context:
     def expect(self, condition, what):
         if not condition:
             self.complaints.append(what)
+
+    def sample(self, repeats):
+        """All of them in the soak, and a few in ./dev test."""
+        return sample(repeats, self.options.one_in, self.options.seed)
 
     def guest(self, name):
         return self.stage.reachable(os.path.join(self.options.build, "tests", "guests", name))

@@ -22,7 +22,7 @@ DIES = """if True:
 
 
 def deputys_place():
-    header = os.path.join(os.path.dirname(os.path.realpath(__file__)), "..", "..", "supervisor", "calls", "slot.h")
+    header = os.path.join(os.path.dirname(os.path.realpath(__file__)), "..", "..", "supervisor/process/parasite/slot.h")
     with open(header) as f:
         return re.search(r"OMX_BLOB_BASE (0x[0-9a-f]+)", f.read())[1]
 

@@ -65,15 +65,16 @@ class Chains:
 
     def cut_at_every_frame(self, mode):
         """Until a whole batch of runs ends before its cut. Returns the number of frames."""
-        outcomes = collections.Counter()
+        outcomes, step = collections.Counter(), self.ctx.options.one_in
         with concurrent.futures.ThreadPoolExecutor(AT_ONCE) as pool:
             for first in itertools.count(1, 4 * AT_ONCE):
-                batch = list(pool.map(lambda nth: self.run(mode, nth), range(first, first + 4 * AT_ONCE)))
+                frames = self.ctx.sample(range(first, first + 4 * AT_ONCE))
+                batch = list(pool.map(lambda nth: self.run(mode, nth), frames))
                 outcomes.update(batch)
-                if batch[-AT_ONCE:] == ["uncut"] * AT_ONCE or self.ctx.complaints:
+                if batch[-AT_ONCE:] == ["uncut"] * min(AT_ONCE, len(batch)) or self.ctx.complaints:
                     break
         print(mode, dict(outcomes))
-        self.ctx.expect(outcomes["recovered"] >= 20, f"{mode}: too few runs were recovered: {outcomes}")
+        self.ctx.expect(outcomes["recovered"] >= 20 // step, f"{mode}: too few runs were recovered: {outcomes}")
         return first
 
 

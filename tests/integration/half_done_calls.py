@@ -274,7 +274,7 @@ def case_half_done_calls_leave_a_reset_to_the_next_call(ctx):
     journeys = ("native", "native leave", "executed wake", "remote wake", "remote detach", "remote home",
                 "remote home wake", "remote home testnode", "remote home testnode home")
     others = itertools.product(("native leave", "executed wake", "remote wake", "remote home wake"), (b"s", b"x"))
-    for journey, step in *((each, b"r") for each in journeys), *others:
+    for journey, step in ctx.sample([*((each, b"r") for each in journeys), *others]):
         mode, *moves = journey.split()
         process = start_in_mode(ctx, mode, words)
         attached = None

@@ -15,7 +15,7 @@ def case_commands_find_a_process_that_changes_its_supervisor(ctx):
     ask(ctx, job, "fork")
     watchers = [ctx.start(["sh", "-ec", f'until [ -e over ]; do "$0" {words} >/dev/null; done', ctx.stage.omxsup])
                 for words in (f"why {job.pid}", f"unlock {job.pid}", f"ps --json | grep ' {job.pid}, .place'")]
-    for _ in range(15):
+    for _ in ctx.sample(range(15)):
         for place in beta, "home", alpha:
             script.call("migrate", job.pid, place)
         ask(ctx, job, "fork")  # The child stays behind, so that the next move splits the job.

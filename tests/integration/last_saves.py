@@ -90,7 +90,7 @@ def case_programs_that_start_on_a_node_are_saved_at_any_moment(ctx):
     worker = "until [ -e stop ]; do /bin/true || echo failed >&2; echo; done"
     job = saves.start("run", *saves.on_node(), "--save-to", saves.file, "--", "sh", "-c",
                       f"{worker} & {worker} & {worker}; wait", start_new_session=True)
-    for _ in range(6):
+    for _ in ctx.sample(range(6)):
         for _ in range(100):
             saves.line_of(job)
         os.killpg(job.pid, signal.SIGTERM)

@@ -175,7 +175,7 @@ def abort_at_each_stage(ctx, *options):
             else:
                 plan.action = call_home
 
-        for stage in stages:
+        for stage in ctx.sample(stages) if options else stages:
             plan.action = call_home
             ctx.expect(site.try_relay(pid, site.beta), f"the relay was not aborted at {stage}")
             site.script.call("migrate", pid, "home")

@@ -57,7 +57,7 @@ def keepers(node):
 
 
 def case_only_what_has_changed_travels_between_home_and_a_node(ctx):
-    for options in (), ("--without=write-tracking",):
+    for options in ctx.sample([("--without=write-tracking",), ()]):
         node = ctx.stage.node(options)
         it = Traveller(ctx, node)
         ctx.expect(it.goes("home") >= MEBIBYTES, "home has had what it never saw")

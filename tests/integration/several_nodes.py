@@ -2,6 +2,7 @@
 import json
 import os
 import re
+import signal
 
 from context import guest_of, read_line, wait_until
 from harness import mover, processes
@@ -31,11 +32,17 @@ def reports(path):
 
 
 def case_programs_begin_where_there_is_room(ctx):
-    job = f"for i in 1 2 3 4 5 6; do {BUSY} & done; wait"
-    got = ctx.run([ctx.stage.omxsup, "run", "--stats=stats", on(small_nodes(ctx, 3)), "--", "sh", "-c", job])
-    ctx.expect(got == (0, b"", b""), f"{got}")
+    """Each computes until all have begun. One that had ended would rightly leave its room to the next."""
+    job = "for i in 1 2 3 4 5 6; do $0 compute & done; wait"
+    process = ctx.start([ctx.stage.omxsup, "run", "--stats=stats", on(small_nodes(ctx, 3)), "--", "sh", "-c", job,
+                         ctx.guest("outsider")])
+    lines = [read_line(process.stdout.fileno(), ctx.stage.timeout_s) for _ in range(6)]
+    for line in lines:
+        os.kill(int(line.removeprefix(b"ready ")), signal.SIGUSR2)
+    got = ctx.end(process)
+    ctx.expect(got == (0, b"USR2\n" * 6, b""), f"{got}")
     told = reports(os.path.join(ctx.stage.work, "stats"))
-    each = [sum("awk" in p["program"] for p in report["processes"]) for report in told]
+    each = [sum("outsider" in p["program"] for p in report["processes"]) for report in told]
     ctx.expect(len(each) == 3 and sum(each) == 6 and all(1 <= n <= 3 for n in each), f"so many on each node: {each}")
 
 

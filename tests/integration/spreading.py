@@ -29,7 +29,8 @@ def output_of(ctx, job):
 
 def case_a_make_of_a_hundred_files_opens_one_link(ctx):
     work = pathlib.Path(ctx.stage.work)
-    for n in range(100):
+    units = ctx.sample(range(100))
+    for n in units:
         functions = (f"int f{n}_{k}(int x) {{ for (int i = 0; i < x; i++) x ^= i * {k} % 7; return x; }}\n"
                      for k in range(30))
         (work / f"unit{n}.c").write_text("".join(functions))
@@ -37,7 +38,8 @@ def case_a_make_of_a_hundred_files_opens_one_link(ctx):
     with two_hosts(ctx) as hosts:
         output_of(ctx, hosts.run("make -s -j4"))
         placed = re.findall(PLACED, hosts.home.log())
-        ctx.expect(len(placed) >= 10 and links_to(hosts.node) == 1, f"{hosts.home.log()}\n{hosts.node.log()}")
+        ctx.expect(len(placed) >= len(units) // 10 and links_to(hosts.node) == 1,
+                   f"{hosts.home.log()}\n{hosts.node.log()}")
     built = {path.name: path.read_bytes() for path in work.glob("*.o")}
     subprocess.run(["make", "-s", "-B", "-j2"], cwd=work, env=ctx.stage.environment(), check=True)
     ctx.expect(built == {path.name: path.read_bytes() for path in work.glob("*.o")}, "the objects differ")

@@ -99,9 +99,9 @@ class Journey:
 
 def journeys(ctx, *ways, is_given_up=lambda way, step: False):
     """Only of the user that we are: see Tripwire. A node waits for a link that is given up as for any other: then not for long."""
-    for way in ways if ctx.user.uid == os.getuid() else ():
-        for step in SELDOM.get(way, []) + JOURNEYS[way]:
-            yield Journey(ctx, way, step, 1 if is_given_up(way, step) else 60)
+    steps = [(way, step) for way in ways for step in SELDOM.get(way, []) + JOURNEYS[way]]
+    for way, step in ctx.sample(steps) if ctx.user.uid == os.getuid() else ():
+        yield Journey(ctx, way, step, 1 if is_given_up(way, step) else 60)
 
 
 def lose(ctx, node):
@@ -192,7 +192,9 @@ def case_supervisor_fails_at_every_step_of_passing_a_deputy_on(ctx):
             said = journey.said
             journey.expect(status == 125 and b"its supervisor has ended" in said, f"{fault}: migrate has ended with {status} {said!r}")
             ended = journey.end(b"x")
-            journey.expect(ended == (-signal.SIGKILL, b"", b""), f"{fault}: {ended}")
+            # The next node's supervisor tells of the death, unless it has ended for lack of work by then.
+            is_told = re.fullmatch(rb"(omxsup: the supervisor for node testnode has died .*\n)?", ended[2])
+            journey.expect(ended[:2] == (-signal.SIGKILL, b"") and is_told, f"{fault}: {ended}")
 
 
 def case_who_arrives_is_first_to_die_while_it_has_another_place(ctx):

@@ -17,7 +17,7 @@ def case_a_job_sees_what_its_processes_use_wherever_they_are(ctx):
     cluster_of_two(ctx, script)
     gamma = script.node("gamma").address
     program = ctx.stage.reachable(SOURCE / "tests/programs/watches_children.py")
-    for parents, childs in ("home", "beta"), ("beta", "beta"), (gamma, "beta"), ("beta", "home"):
+    for parents, childs in ctx.sample([("home", "beta"), (gamma, "beta"), ("beta", "beta"), ("beta", "home")]):
         job = script.start("run", "--io-bound", "/usr/bin/python3", program)
         script.call("migrate", int(script.says(job, r"\d+")), childs)
         if parents != "home":

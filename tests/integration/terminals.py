@@ -74,11 +74,11 @@ def case_job_control_by_a_shell_that_is_no_guest(ctx):
 
 def case_stopped_while_it_starts(ctx):
     """^Z at any moment stops all of a job, which its shell waits for."""
-    for round in range(60):
+    for round in ctx.sample(range(60)):
         words = ctx.stage.words("remote", ["/bin/cat"])
         process = ctx.start(words, start_new_session=False, process_group=0)
         time.sleep(round / 6000)                     # the moment that is tried
-        stop = (signal.SIGTSTP, signal.SIGSTOP)[round % 2]
+        stop = (signal.SIGTSTP, signal.SIGSTOP)[round // ctx.options.one_in % 2]
         for signal_sent, wanted in (stop, os.WUNTRACED), (signal.SIGCONT, os.WCONTINUED):
             os.killpg(process.pid, signal_sent)
             got = []

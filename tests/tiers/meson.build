@@ -25,13 +25,13 @@ waiting_guests = '''
 '''.split()
 
 # Cases that take more than five seconds and do the same for root and for an ordinary user, or choose their own users.
-busy_cases = '''
+slow_cases = '''
   a_mapped_file_may_be_bigger_than_the_nodes_room a_storm_of_threads a_supervisor_with_few_descriptors
   a_system_service_limits_each_user doctor_recognises_a_user_namespace_without_rights
   users_share_a_system_service_and_nothing_else two_users_with_different_policies_share_three_hosts
   two_users_get_half_of_a_node_each_by_cgroups
   the_packages_work_outside_the_checkout shells_complete_commands_and_options
-  a_guest_uses_files_on_their_node_and_takes_descriptors_along four_processes_on_three_hosts_count_exactly
+  a_guest_uses_files_on_their_node_and_takes_descriptors_along
   databases_with_writers_on_three_machines_lose_nothing a_second_mapper_waits_for_the_first a_thousand_children_at_once
   attached_while_its_threads_execute interrupted_while_it_executes_programs interrupted_while_it_starts
   killed_while_its_family_leaves let_go_in_the_midst_of_leaving let_go_while_it_makes_a_thread names_changed_by_others
@@ -48,15 +48,15 @@ busy_cases = '''
   half_done_calls_leave_a_reset_to_the_next_call files_that_are_mapped_no_more_are_let_go_of_at_home
 '''.split()
 
-# Cases that spend nearly all of their time waiting for a time-out.
-waiting_cases = '''
+# These wait for a time-out. Like those above they start first, so that other tests run beside them.
+slow_cases += '''
   an_idle_job_gives_its_large_pipes_back
   a_sleeping_home_does_not_stall_an_upgrade a_stop_ends_the_guest_of_a_sleeping_home_only_with_consent
   a_node_keeps_the_guests_of_a_silent_home a_node_with_a_new_address_keeps_its_guests
   a_guest_that_must_come_home_waits_for_room a_guest_with_no_place_is_ended_with_the_reason
   a_node_that_is_slow_to_answer_is_reconnected open_files_and_locks_outlast_an_outage_of_the_mount
   a_guest_stops_writing_to_an_export_before_it_is_reported_lost commands_name_a_silent_node
-  commands_name_a_stopped_supervisor many_daemons_join_by_one_address_and_heal_a_partition node_that_asks_for_too_much
+  commands_name_a_stopped_supervisor node_that_asks_for_too_much
   person_is_told_of_a_broken_link process_that_is_stopped_in_a_sleep_travels
   a_guest_that_is_killed_over_a_broken_link_writes_no_more signals_act_while_a_node_is_cut_off
   terminal_is_told_of_a_silent_node_and_its_keys_work half_done_transfer_outlives_its_supervisor
@@ -71,7 +71,8 @@ soak_cases = '''
   moved_hundreds_of_times attached_over_a_network_that_breaks next_node_that_dies_at_any_moment
   programs_work_in_the_mount_while_they_are_moved ten_thousand_forks_in_a_row
   a_chain_is_never_wrong_in_a_thousand_cuts_with_keys a_restored_numpy_simulation_gives_its_native_result
-  a_restored_mclapply_gives_its_native_result
+  a_restored_mclapply_gives_its_native_result four_processes_on_three_hosts_count_exactly
+  many_daemons_join_by_one_address_and_heal_a_partition
 '''.split()
 
 # Cases about decisions of the balancer and the queue. They run as nobody, on daemons with a given load and speed.
@@ -83,15 +84,21 @@ decision_cases = '''
   the_balancer_knows_which_cpus_suit_a_process a_hog_and_a_fork_bomb_without_cgroups
   the_balancer_follows_the_librarys_hints a_make_of_a_hundred_files_opens_one_link short_commands_stay_at_home
   forks_are_placed_and_share_their_siblings_pages everyday_jobs_survive_a_node_that_is_killed
-  short_tasks_always_survive a_recovered_process_is_balanced_again the_balancer_brings_a_process_back_to_a_free_home
+  a_recovered_process_is_balanced_again the_balancer_brings_a_process_back_to_a_free_home
   separate_jobs_wait_for_memory_and_say_so a_job_keeps_its_queue_while_the_daemon_is_gone forks_wait_for_memory
   tasks_that_wait_for_each_other_all_begin a_guest_returns_for_its_calls_and_leaves_when_it_computes
   tasks_that_read_pipes_wait_for_memory an_ushered_process_that_waits_in_a_read_is_recovered_on_another_node
   tasks_in_the_queue_are_saved_and_keep_waiting
 '''.split()
 
-# Cases that hold a process in its exec, which disturbs every search of /proc. They run last, one at a time.
-alone_cases = ['a_process_is_asked_to_move_while_it_waits_for_a_file_server']
+# These run last, one at a time. The first holds a process in its exec, which disturbs every search of /proc. The others
+# have guests that compute for long, and the balancer would rightly recall those if other tests left them hardly any CPU time.
+alone_cases = '''
+  a_process_is_asked_to_move_while_it_waits_for_a_file_server
+  the_balancer_brings_a_process_back_to_a_free_home a_guest_returns_for_its_calls_and_leaves_when_it_computes
+  jobs_outlive_their_daemon_and_a_dead_node the_demo_shows_a_job_spread three_commands_balance_a_job
+  a_recovered_process_is_balanced_again everyday_jobs_survive_a_node_that_is_killed
+'''.split()
 
 # Cases that measure the load of the machine, or need its CPUs. Only the soak runs them, one at a time.
 soak_alone_cases = '''
@@ -111,7 +118,8 @@ soak_alone_cases = '''
   mpi_ranks_that_compute_use_both_hosts
   a_pipeline_uses_both_hosts a_burst_of_starts_does_not_exhaust_home ten_thousand_tasks_run_over_sixteen_daemons
   no_task_is_lost_when_its_job_is_disturbed everyday_jobs_survive_a_node_that_is_cut_off an_r_sweep_survives_its_node
-  a_pool_survives_in_the_middle_of_its_tasks short_tasks_survive_twenty_kills short_tasks_survive_twenty_cuts
+  a_pool_survives_in_the_middle_of_its_tasks short_tasks_always_survive
+  short_tasks_survive_twenty_kills short_tasks_survive_twenty_cuts
   a_rule_finds_room_before_a_program_grows a_user_with_fewer_jobs_is_favoured_while_the_owner_is_idle
   another_clusters_guests_are_load_but_no_owner a_user_with_more_jobs_gets_lighter_autogroups
 '''.split()

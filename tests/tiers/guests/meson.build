@@ -33,12 +33,12 @@ foreach name, guest : guests
   endif
   is_slow = name in busy_guests + waiting_guests
   if name in notice_moves
-    modes = is_slow or name in only_away ? 'held-at-start' : 'home/local,remote,lanes,held-at-start'
+    modes = is_slow or name in only_away ? 'held-at-start' : 'lanes,held-at-start'
     # Even a move before main changes where its map shows the vDSO.
-    modes = name == 'proc_maps' ? 'home/local,remote,lanes' : modes
+    modes = name == 'proc_maps' ? 'remote,lanes' : modes
     moves = ''
   else
-    modes = is_slow ? 'held/held-onward/held-no-room' : 'home/local,remote,lanes,held,held-onward/held-no-room'
+    modes = is_slow ? 'held/held-onward/held-no-room' : 'lanes,held/held-onward/held-no-room'
     moves = 'recalled,moved,onward,settling,disturbed,held,held-onward,held-no-room'
     movable += name
   endif
@@ -203,8 +203,15 @@ foreach title, group : groups
   arguments = [runner, 'guest'] + group[0] + ['--timeout=120'] + (title.endswith('plain') ? ['--plain'] : []) + run_arguments
   arguments += title.endswith('in a container') ? ['--container=image'] : []
   if group[1] != ''
-    test(title.replace('-', ' '), python, args: arguments + ['--modes=' + group[1], '--users=nobody'], depends: needed,
+    # Where moves or breaks make each run long, about five of the guests stand for all.
+    one_in = title.startswith('clocks') or group[1] == 'balanced' or group[0] == some_guests ? 1 : (group[0].length() + 4) / 5
+    test(title.replace('-', ' '), python, depends: needed,
+      args: arguments + ['--modes=' + group[1], '--users=nobody', '--one-in=@0@'.format(one_in)],
       suite: 'groups', timeout: 900, priority: 2)
+  endif
+  if group[1] != '' and one_in > 1
+    test(title.replace('-', ' ') + ', all of them', python, args: arguments + ['--modes=' + group[1], '--users=nobody'],
+      depends: needed, suite: ['soak', 'groups'], timeout: 900)
   endif
   test(title.replace('-', ' ') + ' in full', python, args: arguments + ['--modes=' + group[2]] + group[3], depends: needed,
     suite: ['soak', 'groups'], timeout: 900)
