@@ -64,7 +64,7 @@ struct ThreadState {
     // On the way out: it stands in front of a call that home's kernel would have made again, or ended, with this errno
     // (ERESTARTSYS …). A handler that runs first has that effect still. 0: it doesn't.
     uint16_t interrupted = 0;
-    // From node to node: it is between two signals that one call has let through, and its deputy blocks the rest (remote/signals/pending.cc).
+    // From node to node: it is between two signals that one call has let through, and its deputy blocks the rest (remote/forwarding/signals/pending.cc).
     bool more_signals = false;
 };
 

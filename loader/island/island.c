@@ -1,7 +1,7 @@
 /* The island's C part. It runs on the island's stack with the guest's registers saved, and uses general registers only.
  *
  * It may be stopped at any instruction. Nothing that it does counts before entry.S commits it, so the worker then lets the call
- * begin anew (remote/fastpath/fast_path.cc). After a fault at a bad pointer, the call is made by notification. */
+ * begin anew (remote/forwarding/island/fast_path.cc). After a fault at a bad pointer, the call is made by notification. */
 #include "loader/island/call.h"
 #include "loader/stub/calls.h"
 #include <asm/errno.h>

@@ -1,5 +1,5 @@
 /* The island: a few pages inside every guest, in which its hot file calls are answered without leaving the process.
- * The worker rewrites a hot call site (remote/fastpath/call_sites.h) to jump to a stub here. See docs/internals/island.md.
+ * The worker rewrites a hot call site (remote/forwarding/island/call_sites.h) to jump to a stub here. See docs/internals/island.md.
  * Both ends are of one build: the layout may change freely. C11, C++ and assembler.
  *
  * Addresses are fixed and below 4 GiB, so that a site of eight bytes can name them; and below where any program is
@@ -16,7 +16,7 @@
 #define OMX_ISLAND_DATA_BYTES (OMX_ISLAND_JOURNAL + OMX_JOURNAL_BYTES - OMX_ISLAND_DATA)
 #define OMX_ISLAND_CODE (OMX_ISLAND_BASE + 0x28000) /* read and execute: this code, then the stubs */
 #define OMX_ISLAND_CODE_BYTES 0x3800
-#define OMX_GATES (OMX_ISLAND_CODE + OMX_ISLAND_CODE_BYTES) /* ways of rt_sigprocmask: remote/process/mask_gates.h */
+#define OMX_GATES (OMX_ISLAND_CODE + OMX_ISLAND_CODE_BYTES) /* ways of rt_sigprocmask: remote/process/traps/mask_gates.h */
 #define OMX_GATE_BYTES 80
 #define OMX_GATES_MOST 16
 #define OMX_GATE_FALLS (OMX_GATES + OMX_GATES_MOST * OMX_GATE_BYTES) /* the same by notification, each */

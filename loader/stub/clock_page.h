@@ -25,7 +25,7 @@ struct omx_clock_page {
     uint32_t cpus, memory_nodes; /* getcpu's answers are folded below these; 0: they are not */
 };
 
-/* Time-outs of calls that the worker has rewritten (remote/time/timekeeper.cc): behind the clocks, in the same pages. */
+/* Time-outs of calls that the worker has rewritten (remote/forwarding/time/timekeeper.cc): behind the clocks, in the same pages. */
 #define OMX_CLOCK_BYTES 16384
 #define OMX_MOMENTS_AT 1024
 #define OMX_MOMENTS ((OMX_CLOCK_BYTES - OMX_MOMENTS_AT) / 16)

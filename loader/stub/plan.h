@@ -31,7 +31,7 @@
 
 /* Other answers to the first, after each of which the stub asks again. */
 #define OMX_ROOMS_FIRST 1 /* The descriptor holds omx_stub_calls, up to one with the number 0. The stub tells if one fails. */
-#define OMX_FORK_BASE 2 /* It forks a base (remote/families/base_stub.h). */
+#define OMX_FORK_BASE 2 /* It forks a base (remote/checkpoints/families/base_stub.h). */
 #define OMX_ASK_AGAIN 3
 #define OMX_STUB_CALLS_BYTES 0x100000ull
 struct omx_stub_call {

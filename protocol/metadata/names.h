@@ -1,7 +1,7 @@
 // What a node knows of home's names of files. A compiler asks for each header in a dozen directories, and at every part of its path
 // whether it is a link; an interpreter looks for each module along its path. Home tells with its answer what lies there, and takes
-// it back ahead of anything that the node could hear later (supervisor/fs/known_names.h): so the node answers the next one itself
-// (remote/fs/metadata_cache.cc).
+// it back ahead of anything that the node could hear later (supervisor/files/cache/known_names.h): so the node answers the next one itself
+// (remote/files/cache/metadata_cache.cc).
 #pragma once
 #include "protocol/base/bytes.h"
 #include "protocol/base/result.h"

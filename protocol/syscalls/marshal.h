@@ -16,7 +16,7 @@
 //
 // More than kMaxPayload bytes in one direction don't fit a frame. Reads, writes, sends and receives of more are made
 // shorter (as the kernel itself does beyond 2 GiB): the worker makes several of one on a file
-// (remote/syscalls/long_transfers.cc), and the thread makes the rest on a stream (remote/process/rest_of_transfer.h).
+// (remote/forwarding/syscalls/long_transfers.cc), and the thread makes the rest on a stream (remote/process/records/rest_of_transfer.h).
 // recvmmsg and sendmmsg handle fewer messages. Any other buffer is laid out up to there, before a
 // guard page.
 #pragma once

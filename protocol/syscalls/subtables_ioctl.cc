@@ -27,7 +27,7 @@ constexpr Arg ifreq = inout(bytes(40)), ifreq_in = in(bytes(40));
 constexpr Nested ifconf{.bytes = 16, .pointer_at = 8,
                         .inner = {.rule = SizeRule::inside, .width = 4, .offset = 0, .cap = 1u << 20},
                         .direction = Direction::out, .back = {.rule = BackRule::total_inside}, .back_bytes = 4};
-// The worker puts the size into the fourth argument (remote/syscalls/ethtool.h).
+// The worker puts the size into the fourth argument (remote/forwarding/syscalls/ethtool.h).
 constexpr Nested ethtool{.bytes = 40, .pointer_at = 16, .inner = at_most(4096, times(3)), .direction = Direction::inout};
 constexpr Nested partition{.bytes = 24, .pointer_at = 16,
                            .inner = {.rule = SizeRule::inside, .width = 4, .offset = 8, .cap = 4096},

@@ -40,7 +40,7 @@ std::string_view call_name(uint32_t nr);                 // "openat", "" if unkn
 // where CLONE_CLEAR_SIGHAND (bit 32) and CLONE_INTO_CGROUP (bit 33) are understood too; CLONE_NEWTIME of clone3's flags
 // lies where clone has its exit signal, so the reader refuses that one itself.
 Placement place_of(uint32_t nr, const CallArgs& args);
-// What a call changes in the deputy, if home has to look after that (supervisor/syscalls/syscall_server.cc).
+// What a call changes in the deputy, if home has to look after that (supervisor/forwarding/syscalls/syscall_server.cc).
 enum class Changes : uint8_t {
     nothing,
     rights,       // the supervisor may no longer act in its name
@@ -206,7 +206,7 @@ struct Row {
     Changes changes = Changes::nothing;
     int8_t lowers = -1;                          // this argument, a count of bytes, may be lowered for a huge buffer
     std::span<const When> local_when{};          // one of them is enough; for a `local` row: none else
-    std::span<const When> stopped_when{};        // likewise: its registers have to be rewritten (remote/time/timekeeper.cc)
+    std::span<const When> stopped_when{};        // likewise: its registers have to be rewritten (remote/forwarding/time/timekeeper.cc)
     const Subtable* subtable = nullptr;
     Judge judge = nullptr;                       // places by the arguments where no subtable can
     std::string_view why{};

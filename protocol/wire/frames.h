@@ -82,10 +82,10 @@ enum class FrameType : uint16_t {
     names = 76,       // home -> node: directory entries and attributes, and their invalidations (protocol/metadata/names.h)
     pace = 77,        // home -> node: with id 1 it holds back this guest's pages, and with 0 it goes on
     pieces = 79,      // both ways, and to a piece cache: messages about pieces of big files (protocol/pieces/messages.h)
-    join_peer = 81,   // node -> node: opens a peer link (remote/peers/peer_links.h)
+    join_peer = 81,   // node -> node: opens a peer link (remote/links/peers/peer_links.h)
     route = 82,       // home -> node: a peer link for a guest's pages (protocol/security/route_messages.h)
     compressed = 83,  // both ways: another frame, which the link unpacks
-    // Between a supervisor and the commands that ask it for something (supervisor/control/control.h), on one machine:
+    // Between a supervisor and the commands that ask it for something (supervisor/links/control/control.h), on one machine:
     ask = 41,         // command -> supervisor
     placed = 42,      // supervisor -> command: where a process is
     moved = 43,       // supervisor -> command: how far what was asked for is
@@ -411,7 +411,7 @@ struct PlacedFrame {
     static Result<PlacedFrame> decode(View);
 };
 // A thread in a sleep that its kernel goes on with, and of which nobody else could find out when it is over
-// (supervisor/calls/interrupted_calls.h).
+// (supervisor/process/blocked_calls/interrupted_calls.h).
 struct LeftAsleep {
     HomeTid tid;
     uint64_t stack = 0, code = 0, nr = 0;

@@ -1,4 +1,4 @@
-// The way here of a process that has been running at home (supervisor/migration/outgoing_migration.cc is home's half).
+// The way here of a process that has been running at home (supervisor/migration/to_node/outgoing_migration.cc is home's half).
 //
 //   expect      home says which files it maps: they are fetched, and its process here is made, while it still runs there.
 //   expected    home is told, and stops it; or sends what big memory it has first, and stops it then.

@@ -1,4 +1,4 @@
-// A guest goes on to another node (supervisor/relay/relay_source.cc). It leaves and arrives as one that goes home, or comes from there,
+// A guest goes on to another node (supervisor/migration/between_nodes/relay_source.cc). It leaves and arrives as one that goes home, or comes from there,
 // but its memory takes the straight way, over a peer link between the two nodes. Where there can't be one, it goes by home.
 #include "protocol/wire/reasons.h"
 #include "remote/lifecycle/restorer.h"

@@ -1,5 +1,5 @@
 // Home has no room for somebody whom it has asked to come, or who has been captured to no avail: he goes on here as he stood
-// (supervisor/migration/stays.cc is home's half).
+// (supervisor/migration/to_home/stays.cc is home's half).
 #include <algorithm>
 #include <iterator>
 

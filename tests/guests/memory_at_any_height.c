@@ -1,5 +1,5 @@
 // A page in every tebibyte that a program can have, as allocators with places of their own choice (V8's) come to have:
-// each keeps what is in it, wherever the program is meanwhile. But for the three that its deputy needs (supervisor/calls/slot.h).
+// each keeps what is in it, wherever the program is meanwhile. But for the three that its deputy needs (supervisor/process/parasite/slot.h).
 #include "guest.h"
 
 int main(void) {

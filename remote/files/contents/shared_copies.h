@@ -1,5 +1,5 @@
 // Files that guests have mapped shared, the node's half: one memfd per file for all guests of the job here, which they
-// map as they would map the file, and its twin (protocol/wire/twin.h). Home has the file itself (supervisor/process/shared_files.h).
+// map as they would map the file, and its twin (protocol/wire/twin.h). Home has the file itself (supervisor/process/open_files/shared_files.h).
 #pragma once
 #include "protocol/transport/link.h"
 #include "remote/files/contents/contents.h"

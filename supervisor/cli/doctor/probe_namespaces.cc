@@ -1,4 +1,4 @@
-// Takes the steps a session takes on a node, with the node's own code (remote/daemon/sandbox.h), and says which one fails.
+// Takes the steps a session takes on a node, with the node's own code (remote/daemon/main/sandbox.h), and says which one fails.
 #include "loader/vdso/node_vdso.h"
 #include "protocol/base/unique_fd.h"
 #include "remote/daemon/main/sandbox.h"

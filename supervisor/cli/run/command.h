@@ -9,7 +9,7 @@ class Command {
 public:
     // `words` is never empty, and must stay. `hint` ends the error line if the command can't be found or executed.
     Command(const std::vector<std::string>& words, std::string hint);
-    // Ends with 127 or 126 (supervisor/cli/run.h) and one line on stderr if there is nothing to become. Touches nothing of
+    // Ends with 127 or 126 (supervisor/cli/run/run.h) and one line on stderr if there is nothing to become. Touches nothing of
     // libc's: a supervisor may be living in our memory.
     [[noreturn]] void become();
 

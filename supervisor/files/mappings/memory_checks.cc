@@ -1,5 +1,5 @@
 // Calls of a guest on the memory of another one: here is decided whether it may, by asking home's kernel for next to
-// nothing of the deputy's memory. The call itself is made where the memory is (remote/syscalls/memory_calls.cc).
+// nothing of the deputy's memory. The call itself is made where the memory is (remote/forwarding/syscalls/memory_calls.cc).
 #include <sys/syscall.h>
 #include <sys/uio.h>
 

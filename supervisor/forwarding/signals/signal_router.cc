@@ -39,7 +39,7 @@ namespace {
 constexpr uint16_t kRestartNoHand = 514;  // ERESTARTNOHAND: EINTR if a handler runs
 
 // A call may let several signals through at once. Natively the handler of the first has its mask before the kernel chooses the next, and
-// what that blocks stays pending. So the others are blocked here until the node has told that mask (remote/signals/pending.cc). Gives the deputy's
+// what that blocks stays pending. So the others are blocked here until the node has told that mask (remote/forwarding/signals/pending.cc). Gives the deputy's
 // mask then; nullopt: there are none. Timers and storms of one kind don't count: their guest would do nothing but ask for the next.
 std::optional<uint64_t> block_those_behind(const DeputyThread& t, const siginfo_t& first) {
     constexpr size_t kLookedAt = 64;

@@ -84,7 +84,7 @@ bool misses_signals(const CallHead& head) {
 }
 
 // A write may travel for longer than a timer takes to ring again, and would never begin. A file keeps nobody waiting, so it may
-// begin in front of the handler. A stream may take less than it is given if a handler runs (remote/process/overtaken_write.h).
+// begin in front of the handler. A stream may take less than it is given if a handler runs (remote/process/state/overtaken_write.h).
 Sink sink_of_long_write(const DeputyThread& t, uint32_t nr, const CallArgs& args, size_t bytes) {
     bool has_offset = nr == SYS_pwrite64 || nr == SYS_pwritev || nr == SYS_pwritev2;
     if (bytes <= kLongWriteBytes || (!has_offset && waits_for(nr, {}) != POLLOUT)) return Sink::other;

@@ -122,7 +122,7 @@ bool SyscallServer::note_action(Thread& t, const CallHead& head, View body) {
     return true;
 }
 
-// It has found its thread blocking it (remote/signals/pending.cc). Only to itself may a thread queue what claims to be somebody else's; there it is
+// It has found its thread blocking it (remote/forwarding/signals/pending.cc). Only to itself may a thread queue what claims to be somebody else's; there it is
 // also ahead of later ones of its kind that wait for the process.
 void SyscallServer::on_handed_back(const SignalFrame& f) {
     auto t = table_.thread(f.tid);

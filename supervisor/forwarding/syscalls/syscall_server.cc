@@ -508,7 +508,7 @@ bool SyscallServer::may_go_on_telling(const DeputyProcess& p) {
     return metadata_.may_tell_ahead(p) && !failures_.has_lost_numbers(p);
 }
 
-// Lets its guest change its mask without waiting (remote/base/mask_changes.h). Looking takes some microseconds, so only a few replies behind
+// Lets its guest change its mask without waiting (remote/process/state/mask_changes.h). Looking takes some microseconds, so only a few replies behind
 // a change say it. Calls that are deferred for held output would be overtaken by a `mask` frame.
 bool SyscallServer::finds_no_pending_signal(Thread& t, uint32_t nr) {
     if (nr == SYS_rt_sigprocmask) t.reports_left = kMostReports;

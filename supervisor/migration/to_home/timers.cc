@@ -1,4 +1,4 @@
-// Timers of CPU time count where their process runs: the node keeps them while it is away (remote/time/cpu_timers.cc), and at home they
+// Timers of CPU time count where their process runs: the node keeps them while it is away (remote/forwarding/time/cpu_timers.cc), and at home they
 // are not set then. A limit of CPU time is such a timer once its process has moved: each kernel's own counts from zero, and
 // its number is not ours to change.
 #include <sys/syscall.h>

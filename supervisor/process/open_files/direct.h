@@ -2,7 +2,7 @@
 // that no other process has to be woken. Only where nobody can tell who called (a white list), and only when the call
 // can't wait; everything else is the deputy's.
 //
-// How long a copy may live: supervisor/calls/descriptors.h. Non-blocking attempts use RWF_NOWAIT, never O_NONBLOCK, which
+// How long a copy may live: supervisor/process/open_files/descriptors.h. Non-blocking attempts use RWF_NOWAIT, never O_NONBLOCK, which
 // belongs to the open file and would show in the deputy.
 #pragma once
 #include <sys/stat.h>

@@ -38,7 +38,7 @@ public:
     std::weak_ptr<UniqueFd> keep(HomePid, const FileKey&, int fd);
     // Likewise by a descriptor that is ours already.
     void keep(HomePid, const FileKey&, std::shared_ptr<UniqueFd>);
-    // … and it is mapped shared, as a copy, which is checked before every frame (supervisor/mm/copy_guard.h). `readable`
+    // … and it is mapped shared, as a copy, which is checked before every frame (supervisor/files/mappings/copy_guard.h). `readable`
     // is open on it. False if the file is not kept.
     bool watch(WatchedCopy::Grant, const FileKey&, int readable);
     // The file has a writer, so its private mappings are checked too. `fd` is open on it. A served file shows no

@@ -157,7 +157,7 @@ std::string SharedFiles::obstacle_to(int file, const std::vector<HomePid>& leavi
 }
 
 // A mapping whose descriptor is closed prevents a lease, but a process that leaves alone can replace it
-// (supervisor/mm/remap.h).
+// (supervisor/files/mappings/remap.h).
 std::string SharedFiles::why_not_exclusive(int file, HomePid user, const std::vector<HomePid>& leaving) const {
     if (!one_page_cache(file)) return "a file of such a file system can't be shared with a node";
     if (auto obstacle = obstacle_to(file, leaving); !obstacle.empty()) return obstacle;

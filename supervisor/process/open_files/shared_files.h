@@ -3,7 +3,7 @@
 // anybody has changed here is told ahead of every answer. The descriptor is a copy of the guest's own, as a mapping of
 // its own would hold it: locks, the right to write, the life of a file without a name are as natively.
 //
-// Only the node's guests may use such a file. A write lease holds up other opens, and supervisor/mm/file_recalls.h the
+// Only the node's guests may use such a file. A write lease holds up other opens, and supervisor/files/mappings/file_recalls.h the
 // processes that have a descriptor already.
 #pragma once
 #include <sys/stat.h>
