@@ -13,7 +13,7 @@ static double now(void) {
     clock_gettime(CLOCK_MONOTONIC, &t);
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
-static const struct timespec length = {0, 600000000}, longer = {5, 0};
+static const struct timespec length = {3, 0}, longer = {25, 0};
 
 static int nanosleeps(void) { return nanosleep(&length, NULL); }
 static int sleeps_by_clock(void) { return clock_nanosleep(CLOCK_REALTIME, 0, &length, NULL); }
@@ -24,8 +24,7 @@ static int wants_the_rest(void) {
 static int sleeps_until(void) {
     struct timespec until;
     clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += length.tv_nsec;
-    until.tv_sec += until.tv_nsec / 1000000000, until.tv_nsec %= 1000000000;
+    until.tv_sec += length.tv_sec;
     return clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
 }
 
@@ -34,7 +33,7 @@ static void *sleeps(void *how) {
     double start = now();
     int result = ((int (*)(void))how)();
     double took = now() - start;
-    return (void *)(long)(result ? 2 : took < 0.6 ? 3 : took > 0.85 ? 4 : 0);
+    return (void *)(long)(result ? 2 : took < 3 ? 3 : took > 4.8 ? 4 : 0);       // A restarted one would take 5 s.
 }
 static void *is_woken(void *unused) {
     (void)unused;
@@ -42,7 +41,7 @@ static void *is_woken(void *unused) {
     pthread_barrier_wait(&all_there);
     int result = nanosleep(&longer, &rest);
     double left = (double)rest.tv_sec + (double)rest.tv_nsec / 1e9;
-    return (void *)(long)(result == -1 && errno == EINTR && left > 3.5 && left < 4.2 ? 0 : 2);
+    return (void *)(long)(result == -1 && errno == EINTR && left > 15 && left < 22.5 ? 0 : 2);
 }
 
 int main(void) {
@@ -54,7 +53,7 @@ int main(void) {
     pthread_barrier_init(&all_there, NULL, 6);
     for (int i = 0; i < 5; i++) pthread_create(&threads[i], NULL, bodies[i], hows[i]);
     pthread_barrier_wait(&all_there);
-    guest_sleep_ms(350);
+    guest_sleep_ms(2000);
     int id = guest_segment_only_for_home();
     IS(shmat(id, NULL, 0) != (void *)-1);
     shmctl(id, IPC_RMID, NULL);

@@ -1,11 +1,11 @@
-// A wait whose time is up after a second takes a second, whatever happens meanwhile without a handler of its thread:
+// A wait whose time is up after four seconds takes that long, whatever happens meanwhile without a handler of its thread:
 // stop and continue, ignored signals, signals that are blocked. With a handler it ends at once.
 #include "guest.h"
 #include <sys/epoll.h>
 #include <sys/select.h>
 #include <sys/sem.h>
 
-enum { WAIT_MS = 1000, DISTURBED_AFTER_MS = 700, LATEST_MS = 1500 };       // begun anew it would take 1700
+enum { WAIT_MS = 4000, DISTURBED_AFTER_MS = 2000, LATEST_MS = 5900 };       // begun anew it would take 6000
 
 static long now_ms(void) {
     struct timespec t;

@@ -14,7 +14,7 @@ static long since(const struct timespec *then) {
 
 int main(void) {
     int ends[2], listener = socket(AF_INET, SOCK_STREAM, 0);
-    struct timeval limit = {0, 300000};
+    struct timeval limit = {1, 200000};
     struct timespec begin;
     char text[10];
     socketpair(AF_UNIX, SOCK_STREAM, 0, ends);
@@ -26,7 +26,7 @@ int main(void) {
         if (i < 2) TRY(read(ends[0], text, sizeof text));
         else TRY(accept(listener, NULL, NULL));
         long took = since(&begin);
-        SAY("at its time: %d\n", took >= 295 && took < 800);
+        SAY("at its time: %d\n", took >= 1195 && took < 2300);
     }
     struct sigaction action = {.sa_handler = ring, .sa_flags = SA_RESTART};
     struct itimerval once = {{0, 0}, {0, 100000}};

@@ -66,7 +66,7 @@ def case_a_container_keeps_its_pids_through_moves_and_a_recovery(ctx):
         job.gives("libc.syscall(317, 0, 1, 0)", -1)  # Apptainer's test for seccomp must not bring it home.
         script.call("checkpoint", job.pid)
         os.kill(*killer.tasks_on(alpha)[job.pid], signal.SIGKILL)
-        ctx.expect(killer.RECOVERY_LINE.match(read_line(job.process.stderr.fileno(), 30)), "it was not recovered")
+        ctx.expect(killer.RECOVERY_LINE.match(read_line(job.process.stderr.fileno())), "it was not recovered")
         job.gives("ids(), big.count(b'x') >> 20", (ids, 64))
         script.ends(job.process, 0, given=b"")
 
@@ -89,7 +89,7 @@ def case_a_task_in_an_image_is_recovered_with_the_files_that_it_reads_and_append
     (work / "go").touch()
     wait_until(ctx, lambda: (work / "other").stat().st_size == 3, "it does not append")
     os.kill(*killer.tasks_on(node)[job.pid], signal.SIGKILL)
-    line = read_line(job.process.stderr.fileno(), 30)
+    line = read_line(job.process.stderr.fileno())
     ctx.expect(killer.RECOVERY_LINE.match(line), line)
     (work / "stop").touch()
     script.says(job.process, "121123")

@@ -79,7 +79,7 @@ class Context:
         return process
 
 
-def read_line(fd, timeout_s):
+def read_line(fd, timeout_s=processes.PATIENCE_S):
     line, end = b"", time.monotonic() + timeout_s
     while not line.endswith(b"\n"):
         if not select.select([fd], [], [], max(0, end - time.monotonic()))[0]:

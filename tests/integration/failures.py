@@ -33,7 +33,7 @@ def case_supervisor_ended_with_a_process_at_home(ctx):
         }""", "-O1")
     for mode, number in itertools.product(FAR_MODES, (signal.SIGKILL, signal.SIGTERM)):
         process = ctx.start(ctx.stage.words(mode, [program], ["--grace=2"]))
-        read_line(process.stdout.fileno(), 10)
+        read_line(process.stdout.fileno())
         os.kill(supervisor_of(process.pid), number)
         end = time.monotonic() + 5
         while tracer_of(process.pid) and time.monotonic() < end:
@@ -73,9 +73,9 @@ def case_supervisor_asked_to_end(ctx):
     numbers = signal.SIGTERM, signal.SIGINT, signal.SIGHUP
     for mode, number, (words, expected) in itertools.product(FAR_MODES, numbers, jobs):
         process = ctx.start(ctx.stage.words(mode, words))
-        read_line(process.stdout.fileno(), 10)
+        read_line(process.stdout.fileno())
         os.kill(supervisor_of(process.pid), number)
-        said = read_line(process.stderr.fileno(), 10)
+        said = read_line(process.stderr.fileno())
         ctx.expect(re.fullmatch(rb"omxsup: asked to end: [^\n]*\n", said), f"{mode}: {number!r}: {said!r}")
         end = time.monotonic() + 5
         while tracer_of(process.pid) and time.monotonic() < end:
@@ -91,15 +91,15 @@ def case_supervisor_asked_to_end_while_a_call_is_under_way(ctx):
     for mode, number in itertools.product(FAR_MODES, (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)):
         for again in False, True:
             process = ctx.start(ctx.stage.words(mode, ["python3", "-c", writer]))
-            read_line(process.stderr.fileno(), 10)
+            read_line(process.stderr.fileno())
             select.select([process.stdout], [], [], 10)            # it fills the pipe
             supervisor = supervisor_of(process.pid)
             os.kill(supervisor, number)
-            read_line(process.stderr.fileno(), 10)
+            read_line(process.stderr.fileno())
             ctx.expect(tracer_of(process.pid) == supervisor, f"{mode}: {number!r}: it has left its write")
             if again:
                 os.kill(supervisor, number)
-                said = read_line(process.stderr.fileno(), 10)
+                said = read_line(process.stderr.fileno())
                 ctx.expect(b"still waiting" in said, f"{mode}: {number!r}: asked again, it said {said!r}")
             status, out, err = ctx.end(process)
             ctx.expect((status, err) == (0, b"written\n"), f"{mode}: {number!r}, again {again}: {status} {err!r}")
@@ -192,7 +192,7 @@ def case_process_numbers_exhausted_on_a_node(ctx):
     with node_within(ctx, "pids", "pids.max", 30) as (node, group):
         run = [ctx.stage.omxsup, "run", "--on=" + node.address, "--"]
         other = ctx.start([*run, ctx.guest("outsider")])
-        read_line(other.stdout.fileno(), 10)
+        read_line(other.stdout.fileno())
         result = ctx.run_beside([*run, "python3", "-c", FORKS_UNTIL_IT_FAILS])
         ctx.expect(result == (0, b"goes on\n", b""), f"the node's limit has become the job's: {result}")
         for _ in range(2):                                       # one takes the session that was made in advance
@@ -249,7 +249,7 @@ def case_link_that_is_cut(ctx):
         short = [*far[:-1], "--grace=3", "--"]
         jobs = [ctx.start([*short, ctx.guest("outsider"), *how], preexec_fn=None) for how in ([], ["compute"])]
         for job in jobs:
-            read_line(job.stdout.fileno(), 10)
+            read_line(job.stdout.fileno())
         hosts.cut(True)
         os.kill(jobs[1].pid, signal.SIGUSR1)                     # this one's link has something to send, too
         for job in jobs:

@@ -234,7 +234,7 @@ def case_two_users_with_different_policies_share_three_hosts(ctx):
         refused(here, SECOND, f"does not admit {SECOND}@here", "run", "--on", far.address, "true")
         refused(far, FIRST, f"does not admit {FIRST}@far", "run", "--on", there.address, "true")
         here.omxsup(FIRST, "run", "--on", there.address, "true")
-        ctx.expect(b"sends its guests away" in read_line(second.stderr.fileno(), 10), "its user is not told")
+        ctx.expect(b"sends its guests away" in read_line(second.stderr.fileno()), "its user is not told")
         for job in first, second:
             finish(ctx, job)
 

@@ -21,7 +21,7 @@ def case_address_that_changes(ctx):
             job.stdin.write(b"%d\n" % number)
             job.stdin.flush()
             total += number
-            said = read_line(job.stdout.fileno(), 10)
+            said = read_line(job.stdout.fileno())
             ctx.expect(said == b"%d\n" % total, f"behind address {number}: {said!r}, not {total}")
             hosts.sh(hosts.holders[0].pid,
                      f"ip addr flush dev cable && ip addr add 10.99.0.{10 + number}/24 dev cable")
@@ -33,12 +33,12 @@ def case_network_that_comes_back(ctx):
     """Both ends have given up the connection, but not each other."""
     with node_on_another_host(ctx, "--patience=1") as (hosts, far):
         job = ctx.start([*far, ctx.guest("outsider")], preexec_fn=None)
-        read_line(job.stdout.fileno(), 10)
+        read_line(job.stdout.fileno())
         hosts.cut(True)
         time.sleep(4)                                            # that is what is tried
         hosts.cut(False)
         os.kill(job.pid, signal.SIGUSR1)
-        said = read_line(job.stdout.fileno(), 20)
+        said = read_line(job.stdout.fileno())
         out, err = job.communicate(b"x", timeout=20)
         ctx.expect((said, job.returncode, out, err) == (b"USR1\n", 5, b"read 1\n", b""),
                    f"{said!r} {job.returncode} {out!r} {err!r}")

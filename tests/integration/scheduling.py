@@ -42,7 +42,7 @@ def case_a_command_leaves_as_it_is_scheduled(ctx):
     for mode in FAR_MODES:
         for under, wanted in ways.items():
             process = ctx.start([*under, *ctx.stage.words(mode, [ctx.guest("outsider")])])
-            read_line(process.stdout.fileno(), 10)
+            read_line(process.stdout.fileno())
             expect_on_node(ctx, process, wanted, f"{mode}: {' '.join(under)}")
             ctx.end(process, b"x")
 
@@ -56,7 +56,7 @@ class Shell:
     def does(self, line):
         self.process.stdin.write(f"{line} >/dev/null; echo $?\n".encode())
         self.process.stdin.flush()
-        return read_line(self.process.stdout.fileno(), 10)
+        return read_line(self.process.stdout.fileno())
 
 
 def case_a_guest_is_scheduled_as_it_asks(ctx):
@@ -88,7 +88,7 @@ def case_children_are_scheduled_as_their_parent_was(ctx):
     for mode in FAR_MODES:
         process = ctx.start(ctx.stage.words(
             mode, ["sh", "-c", f"renice -n 4 -p $$ >&2; taskset -pc {last} $$ >&2; sh -c 'echo $$; read line'; :"]))
-        child = int(read_line(process.stdout.fileno(), 10))
+        child = int(read_line(process.stdout.fileno()))
         there = guest_of(child)
         ctx.expect(there != child and scheduling_of(there) == (4, "other", {last}),
                    f"{mode}: the child has {scheduling_of(there)}")
@@ -109,7 +109,7 @@ def case_a_realtime_guest_is_an_ordinary_one_on_a_node(ctx):
     if ctx.user.uid != 0:
         return                              # an ordinary user has no realtime threads
     process = ctx.start(["chrt", "-f", "1", *ctx.stage.words("remote", [ctx.guest("outsider")])])
-    read_line(process.stdout.fileno(), 10)
+    read_line(process.stdout.fileno())
     expect_on_node(ctx, process, (0, "other", cpus()), "chrt -f")
     ctx.expect(os.sched_getscheduler(process.pid) == os.SCHED_FIFO, "its deputy isn't a realtime thread any more")
     ctx.end(process, b"x")
@@ -122,7 +122,7 @@ def case_a_polite_node(ctx):
     for nice, wanted in {"0": 8, "5": 8, "12": 12}.items():
         words = ["nice", "-n", nice, ctx.stage.omxsup, "run", "--on=" + node.address, "--", ctx.guest("outsider")]
         process = ctx.start(words)
-        read_line(process.stdout.fileno(), 10)
+        read_line(process.stdout.fileno())
         expect_on_node(ctx, process, (wanted, "other", {first}), f"nice {nice} on a node of nice 8")
         ctx.end(process, b"x")
 

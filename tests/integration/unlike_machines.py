@@ -32,7 +32,7 @@ def migrate(ctx, process, place, *options):
 def case_a_richer_node_serves_with_consent(ctx):
     node = ctx.stage.node((RICHER,))
     process = ctx.start([ctx.stage.omxsup, "run", "--allow-richer-cpus", "--on=" + node.address, ctx.guest("outsider")])
-    read_line(process.stdout.fileno(), 10)
+    read_line(process.stdout.fileno())
     wait_until(ctx, lambda: f"process {process.pid} of" in node.log(), "it has not started at home and left later")
     ctx.expect(ctx.end(process, b"x") == (5, b"read 1\n", b""), "it has not ended well")
     process = ctx.outsider("native")

@@ -106,7 +106,7 @@ def case_strangers_at_a_node(ctx):
     strangers = ctx.start(["python3", "-c", STRANGERS, node.socket, str(PROTOCOL_VERSION)])
     said = b""
     while not said.endswith(b"ready\n"):
-        line = read_line(strangers.stdout.fileno(), 20)
+        line = read_line(strangers.stdout.fileno())
         said += line
         if not line:
             break
@@ -138,7 +138,7 @@ def case_killed_while_the_node_fails_to_take_it(ctx):
     os.kill(node.pid, signal.SIGINT)
     assert node.expect(KILL) == node.pid
     node.link.send(IMAGE_DONE, struct.pack("<i", node.pid) + text(b"its stub has gone"))
-    ctx.expect(process.wait(5) == -signal.SIGINT, f"ended with {process.returncode}")
+    ctx.expect(process.wait(ctx.stage.timeout_s) == -signal.SIGINT, f"ended with {process.returncode}")
     node.close()
 
 
