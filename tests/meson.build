@@ -115,8 +115,10 @@ endforeach
 
 # Generated jobs. The fixed seeds must reach every path that differential/paths.py lists.
 differential = [files('differential/run')] + run_arguments
-test('generated jobs with fixed seeds', python, args: differential + ['--seeds=0-30', '--all-paths', '--side-by-side'], depends: omxsup,
-  suite: 'differential', timeout: 2400, priority: 3)
+test('generated jobs with fixed seeds', python, depends: omxsup, suite: 'differential', timeout: 2400, priority: 3,
+  args: differential + ['--seeds=0-2,4,6,7,9,12,14,16,17,19,24,25,27,28,30', '--all-paths', '--side-by-side'])
+test('generated jobs with all fixed seeds', python, depends: omxsup, suite: ['soak', 'differential'], timeout: 2400,
+  args: differential + ['--seeds=0-30', '--all-paths'])
 foreach job : ['checkpoints-in-a-long-write', 'input-changed-in-the-same-second', 'long-write-under-always']
   test('replay of ' + job, python, depends: omxsup, suite: 'differential', timeout: 300,
     args: differential + ['--shrink=0', '--replay', files('differential/replays' / job + '.job')])

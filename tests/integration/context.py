@@ -142,11 +142,12 @@ def state_of(pid):
 
 
 def wait_until(ctx, condition, otherwise, patience_s=processes.PATIENCE_S):
-    end = time.monotonic() + patience_s
+    """Polls ever more slowly, because many a condition runs a command."""
+    began = time.monotonic()
     while not condition():
-        if time.monotonic() > end:
+        if (waited_s := time.monotonic() - began) > patience_s:
             return ctx.complaints.append(otherwise)
-        time.sleep(0.002)
+        time.sleep(min(0.002 + waited_s / 5, 0.1))
 
 
 def supervisor_of(pid):

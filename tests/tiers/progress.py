@@ -4,8 +4,6 @@ import time
 
 # Elsewhere than on a terminal, a new line is printed so often.
 LOG_EVERY_S = 60
-# The forecast counts as much as this share of the tests, because the first to end say little about the rest.
-FORECAST_WEIGHT = 0.3
 
 
 class Progress:
@@ -41,9 +39,15 @@ class Progress:
 
     def _text(self):
         text = f"tests: {self._done} of {self._total} done, {self._failed} failed"
-        share = min(1, self._done / self._total)
-        weight = FORECAST_WEIGHT if self._forecast_s else 0
-        if not share + weight:
+        if not self._done and not self._forecast_s:
             return text
-        left_s = (1 - share) * (self.elapsed_s() + weight * (self._forecast_s or 0)) / (share + weight)
+        left_s = self._left_s(min(1, self._done / self._total))
         return text + (f", about {round(left_s / 60)} min left" if left_s >= 60 else ", under a minute left")
+
+    def _left_s(self, share):
+        """The long tests come first, so the pace so far replaces the forecast only late."""
+        elapsed_s = self.elapsed_s()
+        if not self._forecast_s:
+            return elapsed_s / share - elapsed_s
+        total_s = (1 - share**2) * self._forecast_s + share * elapsed_s
+        return max(total_s - elapsed_s, elapsed_s * (1 - share) / 2)
