@@ -191,7 +191,7 @@ def case_databases_with_writers_on_three_machines_lose_nothing(ctx, runs=1):
     here = Member(ctx.stage, "here").found()
     nodes = [Member(ctx.stage, name).join(here) for name in ("alpha", "beta")]
     chance = random.Random(ctx.stage.seed)
-    for kind in ctx.sample(["lmdb", "sqlite"]):
+    for kind in "sqlite", "lmdb":
         moves = sum((write_database(ctx, here, nodes, kind, chance) for _ in range(runs)), collections.Counter())
         print(kind, dict(moves))
 

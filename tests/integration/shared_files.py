@@ -108,6 +108,6 @@ def case_shared_memory_is_ahead_of_messages_without_inotify(ctx):
     crowded, guest = [ctx.guest("in_a_container"), "--crowded"], [ctx.guest("memory_before_messages")]
     native, _ = ctx.stage.run("native", guest)
     for mode in "no-room", "onward", "moved":
-        for ctx.stage.seed in ctx.sample(range(5)):
+        for ctx.stage.seed in range(5):
             got, left = ctx.stage.run(mode, guest, under=crowded)
             ctx.expect(got == native and not left, f"{mode}: {got}, natively {native}; {left}")

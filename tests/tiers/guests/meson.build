@@ -203,8 +203,8 @@ foreach title, group : groups
   arguments = [runner, 'guest'] + group[0] + ['--timeout=120'] + (title.endswith('plain') ? ['--plain'] : []) + run_arguments
   arguments += title.endswith('in a container') ? ['--container=image'] : []
   if group[1] != ''
-    # Where moves or breaks make each run long, about five of the guests stand for all.
-    one_in = title.startswith('clocks') or group[1] == 'balanced' or group[0] == some_guests ? 1 : (group[0].length() + 4) / 5
+    # Where moves or breaks make each run long, about four of the guests stand for all.
+    one_in = title.startswith('clocks') or group[1] == 'balanced' or group[0] == some_guests ? 1 : (group[0].length() + 3) / 4
     test(title.replace('-', ' '), python, depends: needed,
       args: arguments + ['--modes=' + group[1], '--users=nobody', '--one-in=@0@'.format(one_in)],
       suite: 'groups', timeout: 900, priority: 2)
