@@ -11,6 +11,7 @@
 #include "loader/pages/page_digests.h"
 #include "loader/procfs/maps.h"
 #include "protocol/base/result.h"
+#include "protocol/base/unique_fd.h"
 #include "protocol/cluster/codec.h"
 
 namespace omx {

@@ -77,10 +77,11 @@ Result<ChangedFiles> ChangedFiles::check(const SavedJob& job, bool may_truncate,
         if (auto there = process.is_zombie ? Status() : check_path({process.directory}); !there)
             complain(process.directory, there.error().what);
     for (const auto& object : job.objects) {
-        const auto* path = std::get_if<SavedPath>(&object);
-        if (auto there = path ? check_path(*path) : Status(); !there) complain(path->path, there.error().what);
+        if (const auto* path = std::get_if<SavedPath>(&object))
+            if (auto there = check_path(*path); !there) complain(path->path, there.error().what);
         const auto* data = std::get_if<SavedDataFile>(&object);
-        auto growth = data ? growth_of(*data, meter) : 0;
+        if (!data) continue;
+        auto growth = growth_of(*data, meter);
         if (growth == 0U) continue;
         // If its directory is gone too, so are files that the job had closed.
         bool is_lost_in_reboot = !growth && growth.error().code == ENOENT &&
