@@ -54,7 +54,7 @@ std::vector<HandlerFrame> frames_in(HomePid pid, AddressRange stack) {
     return frames;
 }
 
-// Those on the stack in use and, if that is an alternate stack, on the one that the thread contains left for it.
+// Those on the stack in use and, if that is an alternate stack, on the one that the thread has left for it.
 std::vector<HandlerFrame> frames_of(HomePid pid, const auto& regions, uint64_t pointer) {
     auto frames = frames_in(pid, {pointer, end_of_stack(regions, pointer)});
     auto entry = std::ranges::find_if(frames, [&](const HandlerFrame& frame) {
@@ -70,8 +70,8 @@ std::vector<HandlerFrame> frames_of(HomePid pid, const auto& regions, uint64_t p
 
 }  // namespace
 
-// The frame of a handler that contains returned may still lie in an unused buffer, but the thread contains its mask
-// again. With SA_NODEFER the mask tells nothing, so then every frame counts.
+// The frame of a handler that has returned may still lie in an unused buffer, but the thread has its mask again. With
+// SA_NODEFER the mask tells nothing, so then every frame counts.
 bool has_handler_over(HomePid pid, const Image& image, const Vdsos& vdsos) {
     bool masks_tell = std::ranges::none_of(image.actions, [](auto& action) { return action.flags & SA_NODEFER; });
     return std::ranges::any_of(image.threads, [&](const ThreadState& thread) {

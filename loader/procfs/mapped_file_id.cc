@@ -21,7 +21,9 @@ bool is_kernels_memory(const MapsEntry& mapping) {
 }  // namespace
 
 MappedFileId MappedFileId::of(const MapsEntry& mapping, MountView& mounts) {
-    const bool is_unique = is_kernels_memory(mapping) || mounts.of_device(mapping.id().device).system.has_unique_inodes;
+    // A look at an unknown device would take it for a file server's, and slow down all later ones.
+    if (mapping.path.empty() || is_kernels_memory(mapping)) return {mapping.id(), ""};
+    const bool is_unique = mounts.of_device(mapping.id().device).system.has_unique_inodes;
     return {mapping.id(), is_unique ? "" : mapping.path};
 }
 
