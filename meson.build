@@ -57,10 +57,6 @@ write_unit = [find_program('protocol/pch/write-unit'), meson.project_source_root
 # Its garbage collector first runs at 800 MB, and then often enough to keep the largest unit below 1.5 GiB.
 unity_arguments = cxx.get_id() != 'gcc' ? [] : ['-Wno-subobject-linkage', '--param=ggc-min-heapsize=800000',
   '--param=ggc-min-expand=30']
-# The supervisor and the node pass events on between system calls. Small code does that as fast, and compiles sooner.
-# At -Os g++ takes the value of a checked std::optional for uninitialised.
-small_code = get_option('optimization') == '2' ? ['optimization=s'] : []
-small_code_arguments = unity_arguments + (cxx.get_id() == 'gcc' ? ['-Wno-maybe-uninitialized'] : [])
 
 subdir('protocol')     # table, frames, link: depends on nothing of ours
 subdir('loader')       # images: depends on protocol

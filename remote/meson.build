@@ -9,6 +9,6 @@ foreach name, paths : {
 }
   units += configure_file(output: 'all_' + name + '.cc', command: write_unit + ['remote'] + paths.split(), capture: true)
 endforeach
-remote_lib = static_library('remote', units, load_meter, cpp_args: small_code_arguments, override_options: small_code,
+remote_lib = static_library('remote', units, load_meter, cpp_args: unity_arguments,
   cpp_pch: 'process/pch/common.h', include_directories: root_include, dependencies: [protocol_dep, loader_dep, policy_dep, seccomp_dep])
 remote_dep = declare_dependency(link_with: remote_lib, dependencies: [protocol_dep, loader_dep, policy_dep, seccomp_dep])

@@ -23,7 +23,7 @@ endforeach
 supervisor_dependencies = [remote_dep, loader_dep, policy_dep, protocol_dep, curses_dep, fuse_dep]
 supervisor_lib = static_library('supervisor', units, probes, node_unit, version,
   'process/parasite/blob.S', 'process/tripwires/checks.S', 'programs/wide/pinning.S',
-  cpp_args: small_code_arguments, override_options: small_code, cpp_pch: 'process/pch/common.h',
+  cpp_args: unity_arguments, cpp_pch: 'process/pch/common.h',
   dependencies: supervisor_dependencies + [cli11_dep])
 supervisor_dep = declare_dependency(link_with: supervisor_lib, dependencies: supervisor_dependencies)
 

@@ -107,9 +107,7 @@ class Script:
 
     def ends(self, process, status, out="", err="", given=None):
         streams = [text.decode() for text in process.communicate(given, timeout=self.ctx.stage.timeout_s)]
-        # On a busy machine any command may say that it waits.
-        errors = re.sub(r"omxsup: waiting for process \d+: .*\n", "", streams[1])
-        matches = all(re.search(pattern, text, re.MULTILINE) for pattern, text in ((out, streams[0]), (err, errors)))
+        matches = all(re.search(pattern, text, re.MULTILINE) for pattern, text in zip((out, err), streams))
         self.expect(process.returncode == status and matches,
                     f"{process.args}: wanted status {status}, stdout {out!r}, stderr {err!r}; "
                     f"got {process.returncode}, {streams[0][:300]!r}, {streams[1][:300]!r}")

@@ -39,7 +39,9 @@ class Class:
 
     def _members(self):
         """Yields (is public, declaration), without bodies, parameters and template arguments."""
-        flat = without_nested(without_nested(self.body, "{", "}"), "(", ")")
+        plain = re.sub(r"\w+ \(\*(\w+)\)\([^()]*\)", r"pointer \1", re.sub(r" (<<|>>|[<>]=?) |->", " ", self.body))
+        flat = without_nested(without_nested(plain, "{", "}"), "(", ")")
+        flat = re.sub(r"decltype\(\)|struct \w+(?=[&*]? \w+\s*[{;=,\[])", "type", flat)
         flat = without_nested(re.sub(r"operator[^(]*(\(\))?(?=\()", "operator", flat), "<", ">")
         is_public = self.starts_public
         for part in re.split(r";|\{\}|\b(public|private|protected):", flat):

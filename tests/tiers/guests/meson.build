@@ -46,6 +46,10 @@ foreach name, guest : guests
   arguments = [runner, 'guest', name] + run_arguments
   users = name + '.c' in ask_for_the_user and not is_slow ? [] : ['--users=nobody']
   test(title, python, args: arguments + ['--modes=' + modes] + users, depends: [programs, guest], suite: 'guests', timeout: 300)
+  if name not in notice_moves and not is_slow
+    test(title + ' in each held mode', python, args: arguments + ['--modes=held,held-onward,held-no-room', '--users=nobody'],
+      depends: [programs, guest], suite: ['soak', 'guests'], timeout: 600)
+  endif
   test(title + ' in every way', python, args: arguments + ['--moves=' + moves] + (name in only_away ? ['--modes=remote,far'] : []),
     depends: [programs, guest], suite: ['soak', 'guests'], timeout: 600)
 endforeach
