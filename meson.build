@@ -57,6 +57,10 @@ write_unit = [find_program('protocol/pch/write-unit'), meson.project_source_root
 # Its garbage collector first runs at 800 MB, and then often enough to keep the largest unit below 1.5 GiB.
 unity_arguments = cxx.get_id() != 'gcc' ? [] : ['-Wno-subobject-linkage', '--param=ggc-min-heapsize=800000',
   '--param=ggc-min-expand=30']
+# These steps of -O2 take a tenth of the compiler's time, and gain nothing in a program that mostly makes system calls.
+unity_arguments += cxx.get_id() != 'gcc' ? [] : ['-fno-inline-functions', '-fno-ipa-icf', '-fno-schedule-insns2']
+# The program is linked at a fixed address.
+unity_arguments += '-fno-pie'
 
 subdir('protocol')     # table, frames, link: depends on nothing of ours
 subdir('loader')       # images: depends on protocol

@@ -7,8 +7,8 @@ syscall_sources = [
 ]
 units = []
 foreach name, paths : {
-  'base': 'base event wire recorder compression migration !base/fmt_library.cc',
-  'links': 'transport cluster metadata pieces security',
+  'base': 'base event wire migration recorder compression !base/fmt_library.cc',
+  'links': 'transport cluster metadata security pieces',
 }
   units += configure_file(output: 'all_' + name + '.cc', command: write_unit + ['protocol'] + paths.split(), capture: true)
 endforeach

@@ -2,10 +2,11 @@
 load_meter = 'daemon/cluster/load_meter.cc'
 units = []
 foreach name, paths : {
-  'process': 'base process links files/contents',
-  'files': 'checkpoints files/cache files/procfs files/pieces files/delegation',
-  'forwarding': 'forwarding lifecycle migration worker files/mappings',
-  'daemon': 'daemon files/exports !' + load_meter,
+  'process': 'base files/contents links/peers process/traps process/records process/start process/state links/home',
+  'files': 'files/pieces files/delegation files/cache files/procfs',
+  'forwarding': '''forwarding/time checkpoints/pages checkpoints/families forwarding/island forwarding/signals
+    forwarding/syscalls files/mappings lifecycle migration worker''',
+  'daemon': 'daemon/limits files/exports daemon/admin daemon/cluster daemon/gate daemon/helpers daemon/main !' + load_meter,
 }
   units += configure_file(output: 'all_' + name + '.cc', command: write_unit + ['remote'] + paths.split(), capture: true)
 endforeach

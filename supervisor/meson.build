@@ -6,17 +6,19 @@ node_unit = configure_file(input: 'packaging/node_unit.cc.in', output: 'node_uni
 probes = ['cli/doctor/probe_namespaces.cc', 'cli/doctor/probe_tracing.cc']
 units = []
 foreach name, paths : {
-  'job': 'job',
-  'commands': 'cli/run cli/status cli/jobs cli/saving cli/doctor !' + ' !'.join(probes),
-  'migration': 'migration',
+  'base': 'base/os base/counters base/options base/slow_io links/group links/node links/control links/ssh',
+  'process': '''process/parasite process/state process/blocked_calls process/open_files process/records process/tracing
+    process/tripwires''',
+  'files': 'files/contents files/containers files/cache files/procfs files/delegation files/pieces files/mappings',
+  'checkpoints': '''programs/policy programs/wide programs/mpi checkpoints/families checkpoints/pages checkpoints/effects
+    checkpoints/undo checkpoints/guard''',
   'forwarding': 'forwarding lifecycle',
-  'files': 'files',
-  'checkpoints': 'programs checkpoints',
-  'base': 'base links',
-  'saving': 'saving',
+  'migration': 'migration/from_checkpoint migration/to_checkpoint migration/to_home migration/to_node migration/between_nodes',
+  'saving': 'saving/file saving/freeze saving/dump saving/restore',
+  'job': 'job/summary job/history job/balancing job/placement job/loop',
+  'members': 'cli/service cli/members cli/mount cli/cluster',
+  'commands': 'cli/run cli/status cli/jobs cli/saving cli/doctor !' + ' !'.join(probes),
   'main': 'cli/main !cli/main/main.cc',
-  'members': 'cli/service cli/members cli/cluster cli/mount',
-  'process': 'process',
 }
   units += configure_file(output: 'all_' + name + '.cc', command: write_unit + ['supervisor'] + paths.split(), capture: true)
 endforeach

@@ -159,6 +159,7 @@ class Structure(InDirectory):
         self.append("supervisor/cli/status/ps.cc", '#include "supervisor/job/loop/job.h"\n')
         self.replace("tests/structure/rules.toml", "upward_includes = [", 'upward_includes = [["a.cc", "b.h"],')
         self.write("remote/stray.cc", "")
+        self.replace("loader/meson.build", "dump restore", "restore dump")
         self.append("supervisor/cli/status/ps.cc", "void FileServer::elsewhere() {}\n")
         self.write("remote/base/twice.h", "struct JobSetup {};\n")
         self.replace("supervisor/files/contents/file_server.h", "private:", "private:\nfriend class Job;")
@@ -181,6 +182,7 @@ class Structure(InDirectory):
         expected = ["ProcessState lets others", "woken.cc: includes supervisor/lifecycle",
                     "result.cc: includes protocol/transport/link.h", "ps.cc: includes supervisor/job/loop/job.h",
                     "a.cc no longer includes b.h", "stray.cc: its folder is in no layer",
+                    "stray.cc: is not compiled", "the unit dump must list loader/dump before loader/restore",
                     "ps.cc: defines a method of FileServer", "JobSetup is also defined", "FileServer has a friend",
                     "lines has risen", "largest_cycle.Job has risen", "largest_cycle.Worker has fallen",
                     "public_fields has risen", "replaces the record", "replaces the state of a migration",

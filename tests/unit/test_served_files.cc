@@ -6,11 +6,13 @@
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
 
+#include <future>
 #include <latch>
 
 #include "loader/image/image_check.h"
 #include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"
+#include "loader/procfs/mapped_file_id.h"
 #include "supervisor/base/slow_io/file_threads.h"
 #include "supervisor/process/parasite/served_pages.h"
 
@@ -66,6 +68,16 @@ TEST_CASE("served files: a local path is followed through links, also those of /
     CHECK(errno == ENOENT);
     CHECK_FALSE(open_local_file("/dev/null", O_RDONLY, mounts));
     CHECK(get_descriptor(HomeTid(gettid()), memory.get()));
+}
+
+TEST_CASE("served files: memory without a file is not taken for a server's") {
+    // Each thread has its own record of the servers that it has seen.
+    auto has_seen_one = std::async(std::launch::async, [] {
+        MountView mounts;
+        std::ignore = MappedFileId::of(MapsEntry{}, mounts);
+        return has_seen_file_servers();
+    });
+    CHECK_FALSE(has_seen_one.get());
 }
 
 TEST_CASE("served files: work for a server that hangs delays no other server's") {
