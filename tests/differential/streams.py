@@ -1,4 +1,4 @@
-"""Single calls that transfer more than some buffer or frame holds, and named FIFOs whose reader restarts."""
+"""Single calls that transfer more than some buffer or frame holds, FIFOs whose reader restarts, and busy pipes."""
 from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, do, step
 
 # A write returns at once up to 1 MiB, 4 MiB may be in flight, and a frame has at most 64 MiB.
@@ -48,3 +48,9 @@ def restarting_readers(disturbances):
                   step(f"together {event_meanwhile(chance)}".strip(), (FIRST, ["send-records u/fifo 400"]),
                        (reader, [f"collect-records u/fifo {chance.choice([20, 50])}"]))]
     return steps
+
+
+def busy_pipes(disturbances):
+    """Home limits its searches for a pipe's holders. A new job may still search, and a long relay asks many times."""
+    relay = step("relay pipev 600", (FIRST, ["toggle u/turn"]), (PARTNER, ["stat u/turn"]))
+    return [disturbances.departure(), step(f"fork {PARTNER}"), relay, *disturbances.any(), relay]

@@ -7,7 +7,7 @@ from .libraries import unloaded_libraries
 from .mappings import large_mappings, many_mappings, twin_mappings
 from .own_tables import own_tables
 from .places import PLACES, TWINS
-from .streams import long_transfers, restarting_readers
+from .streams import busy_pipes, long_transfers, restarting_readers
 
 
 def rewound_listings(disturbances):
@@ -38,6 +38,8 @@ def subjects_of(seed, place, recover):
               long_transfers: seed % 11 == 5,
               # Under "always", each record would wait for a checkpoint.
               restarting_readers: seed % 7 in (0, 4) and recover != "always",
+              # Only guests that are not protected keep a pipe on their node.
+              busy_pipes: seed % 7 in (1, 6) and recover == "off",
               own_tables: seed % 11 == 8,
               cpu_clocks: seed % 13 == 2}
     return [subject for subject, is_wanted in wanted.items() if is_wanted]
