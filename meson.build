@@ -41,6 +41,11 @@ lz4_dep = dependency('liblz4', static: true)
 digest_dep = dependency('libxxhash').partial_dependency(includes: true)      # all of it is in its header
 sanitized = get_option('b_sanitize') != 'none'
 add_project_link_arguments(sanitized ? [] : ['-static'], '-no-pie', language: 'cpp')
+# A static program registers its unwind tables, and its first exception then sorts them for 10 ms. These options leave the
+# weak calls that do so undefined, and the unwinder uses the linker's sorted table instead.
+if not sanitized
+  add_project_link_arguments('-Wl,--eh-frame-hdr,--wrap=__register_frame_info,--wrap=__deregister_frame_info', language: 'cpp')
+endif
 curses_dep = dependency('ncursesw', static: true).partial_dependency(link_args: true, links: true)
 fuse_dep = dependency('fuse3', version: '>=3.14', static: true).partial_dependency(link_args: true, links: true)
 cli11_dep = dependency('CLI11')
@@ -57,8 +62,9 @@ write_unit = [find_program('protocol/pch/write-unit'), meson.project_source_root
 # Its garbage collector first runs at 800 MB, and then often enough to keep the largest unit below 1.5 GiB.
 unity_arguments = cxx.get_id() != 'gcc' ? [] : ['-Wno-subobject-linkage', '--param=ggc-min-heapsize=800000',
   '--param=ggc-min-expand=30']
-# These steps of -O2 take a tenth of the compiler's time, and gain nothing in a program that mostly makes system calls.
-unity_arguments += cxx.get_id() != 'gcc' ? [] : ['-fno-inline-functions', '-fno-ipa-icf', '-fno-schedule-insns2']
+# These steps of -O2 take a sixth of the compiler's time, and gain nothing in a program that mostly makes system calls.
+unity_arguments += cxx.get_id() != 'gcc' ? [] : ['-fno-inline-functions', '-fno-ipa-cp', '-fno-ipa-icf',
+  '-fno-ipa-modref', '-fno-ipa-sra', '-fno-tree-pre', '-fno-gcse', '-fno-rerun-cse-after-loop', '-fno-schedule-insns2']
 # The program is linked at a fixed address.
 unity_arguments += '-fno-pie'
 
