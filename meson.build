@@ -17,6 +17,10 @@ endif
 if get_option('optimization') == '3'
   add_project_arguments('-Wno-stringop-overflow', '-Wno-restrict', language: 'cpp')
 endif
+# Below -O2, g++ cannot follow xxHash's demands to inline. Without them a digest takes a quarter longer.
+if get_option('optimization') in ['g', '1']
+  add_project_arguments('-DXXH_NO_INLINE_HINTS=1', language: 'cpp')
+endif
 cxx = meson.get_compiler('cpp')
 if cxx.get_id() == 'gcc' and cxx.version().version_compare('<12')
   error('omxsup needs g++ 12 or newer: ./dev build gets one in a private Debian root')
@@ -41,10 +45,11 @@ lz4_dep = dependency('liblz4', static: true)
 digest_dep = dependency('libxxhash').partial_dependency(includes: true)      # all of it is in its header
 sanitized = get_option('b_sanitize') != 'none'
 add_project_link_arguments(sanitized ? [] : ['-static'], '-no-pie', language: 'cpp')
-# A static program registers its unwind tables, and its first exception then sorts them for 10 ms. These options leave the
-# weak calls that do so undefined, and the unwinder uses the linker's sorted table instead.
+# A static program registers its unwind tables, and its first exception then sorts them for 10 ms. These options make the
+# weak symbols for that null, and the unwinder uses the linker's sorted table instead.
 if not sanitized
-  add_project_link_arguments('-Wl,--eh-frame-hdr,--wrap=__register_frame_info,--wrap=__deregister_frame_info', language: 'cpp')
+  add_project_link_arguments('-Wl,--eh-frame-hdr,--wrap=__register_frame_info,--wrap=__deregister_frame_info',
+    '-Wl,--defsym=__wrap___register_frame_info=0,--defsym=__wrap___deregister_frame_info=0', language: 'cpp')
 endif
 curses_dep = dependency('ncursesw', static: true).partial_dependency(link_args: true, links: true)
 fuse_dep = dependency('fuse3', version: '>=3.14', static: true).partial_dependency(link_args: true, links: true)

@@ -3,7 +3,6 @@
 #include <sys/random.h>
 #include <utility>
 #define XXH_INLINE_ALL
-#define XXH_NO_INLINE_HINTS 1      // which g++ can't follow at -Og, and doesn't need at -O2
 #include <xxhash.h>
 
 namespace omx {

@@ -4,7 +4,6 @@
 #include <unistd.h>
 
 #define XXH_INLINE_ALL
-#define XXH_NO_INLINE_HINTS 1
 #include <xxhash.h>
 
 #include "protocol/base/file_systems.h"
