@@ -150,12 +150,18 @@ def case_former_node_dies_at_every_step_with_who_stays_behind(ctx):
         journey.expect(out == b"whole\n" or not (out or journey.is_committed()), f"it has said {out!r}")
 
 
+def tells_at_most_of_the_death(errors):
+    """The next node's supervisor tells of it, unless it has ended for lack of work by then."""
+    return re.fullmatch(rb"(omxsup: the supervisor for node testnode has died .*\n)?", errors)
+
+
 def case_supervisor_dies_at_every_step_with_who_stays_behind(ctx):
     """Who has got one of its own lives on."""
     for journey in journeys(ctx, "parting", is_given_up=lambda *_: True):
         journey.go(lambda: os.kill(journey.supervisor, signal.SIGKILL))
         ended = journey.end(b"x")
-        journey.expect(ended == (-signal.SIGKILL, b"whole\n" if journey.is_committed() else b"", b""), f"{ended}")
+        output = b"whole\n" if journey.is_committed() else b""
+        journey.expect(ended[:2] == (-signal.SIGKILL, output) and tells_at_most_of_the_death(ended[2]), f"{ended}")
 
 
 def case_supervisor_dies_at_every_step(ctx):
@@ -192,9 +198,7 @@ def case_supervisor_fails_at_every_step_of_passing_a_deputy_on(ctx):
             said = journey.said
             journey.expect(status == 125 and b"its supervisor has ended" in said, f"{fault}: migrate has ended with {status} {said!r}")
             ended = journey.end(b"x")
-            # The next node's supervisor tells of the death, unless it has ended for lack of work by then.
-            is_told = re.fullmatch(rb"(omxsup: the supervisor for node testnode has died .*\n)?", ended[2])
-            journey.expect(ended[:2] == (-signal.SIGKILL, b"") and is_told, f"{fault}: {ended}")
+            journey.expect(ended[:2] == (-signal.SIGKILL, b"") and tells_at_most_of_the_death(ended[2]), f"{fault}: {ended}")
 
 
 def case_who_arrives_is_first_to_die_while_it_has_another_place(ctx):
