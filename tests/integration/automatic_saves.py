@@ -219,7 +219,8 @@ def case_the_slurm_example_continues_in_the_next_allocation(ctx):
     (saves.work / "bin").mkdir(0o755)
     (saves.work / "bin/omxsup").symlink_to(ctx.stage.omxsup)
     saves.write("bin/scontrol", '#!/bin/sh\ncase "$1 $2" in\n"show hostnames") echo one ;;\n'
-                '"show node") echo NodeAddr=127.0.0.1 ;;\n*) echo "$@" >>requests ;;\nesac\n').chmod(0o755)
+                '"show node") echo NodeAddr=127.0.0.1 ;;\n"show job") echo JobState=RUNNING ;;\n'
+                '*) echo "$@" >>requests ;;\nesac\n').chmod(0o755)
     script = saves.write("balance.sbatch", (PROGRAMS.parents[1] / "examples/slurm/balance.sbatch").read_text()
                          .replace("--listen 0.0.0.0:", "--listen 127.0.0.1:"))
     os.mkfifo(saves.work / "gate")
@@ -235,6 +236,7 @@ def case_the_slurm_example_continues_in_the_next_allocation(ctx):
     batch.terminate()
     saves.ends(batch, 128 + signal.SIGKILL, out=r"\A\Z")
     ctx.complaints += ctx.stage.leftover_processes()
+    variables["SLURM_RESTART_COUNT"] = "1"
     batch = allocate()
     writer = ctx.start(["sh", "-c", "echo continued >gate"])
     saves.ends(batch, 0, out=r"\Acontinued\n\Z")
