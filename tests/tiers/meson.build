@@ -130,5 +130,5 @@ soak_alone_cases = '''
   short_tasks_always_survive short_tasks_survive_twenty_kills short_tasks_survive_twenty_cuts
   a_rule_finds_room_before_a_program_grows a_user_with_fewer_jobs_is_favoured_while_the_owner_is_idle
   another_clusters_guests_are_load_but_no_owner a_user_with_more_jobs_gets_lighter_autogroups
-  forks_are_placed_and_share_their_siblings_pages
+  forks_are_placed_and_share_their_siblings_pages the_slurm_example_outlasts_time_limits_on_a_real_slurm
 '''.split()

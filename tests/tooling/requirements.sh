@@ -33,7 +33,11 @@ test_requirements=(
     openmpi-bin:program:mpirun libopenmpi-dev:program:mpicc mpich:program:mpirun libmpich-dev:program:mpicc
     uidmap:program:newuidmap btrfs-progs:program:mkfs.btrfs
 )
-soak_requirements=(ffmpeg:program:ffmpeg python3-numpy:module:numpy python3-tqdm:module:tqdm)
+# Slurm's services do not start without /etc/slurm/slurm.conf, and that of munge listens only on a Unix socket.
+soak_requirements=(
+    ffmpeg:program:ffmpeg python3-numpy:module:numpy python3-tqdm:module:tqdm
+    slurmctld:program:slurmctld slurmd:program:slurmd slurm-client:program:sbatch munge:program:munged
+)
 vm_requirements=(
     qemu-system-x86:program:qemu-system-x86_64 qemu-utils:program:qemu-img mmdebstrap:program:mmdebstrap
     e2fsprogs:program:mke2fs systemd:program:systemctl dpkg:program:dpkg-deb git:program:git iproute2:program:ip
