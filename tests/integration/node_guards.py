@@ -309,3 +309,13 @@ def case_node_prints_the_address_that_it_has_bound(ctx):
     ctx.expect(node.address.startswith("127.0.1.1:"), f"it listens on {node.address}")
     ctx.expect(re.search(r"warning: .*there.*127\.0\.1\.1.*/etc/hosts", node.log()), f"it says {node.log()!r}")
     ctx.complaints += node.stop()
+
+
+def case_a_command_reports_its_supervisors_failure_only_after_that_has_exited(ctx):
+    """Until then the two share one heap. The delay gives the command every chance to come first."""
+    script, trace = Script(ctx), os.path.join(ctx.stage.work, "trace")
+    strace = ["strace", "-f", "-o", trace, "-e", "trace=getpid,exit_group,write", "-e", "inject=getpid:delay_exit=50000"]
+    script.fails("run", "--on", "unix:nobody-listens", "true", before=strace, naming="nobody-listens")
+    with open(trace) as file:
+        before, _, after = file.read().partition('write(2, "omxsup: ')
+    ctx.expect("exit_group(0" in before and "exit_group(0" not in after, f"the command has come first:\n{after}")

@@ -145,7 +145,8 @@ void become_supervisor(const std::vector<UniqueFd*>& kept) {
 }
 
 // The first supervisor of a job has a `hold`, and a command waits for its word. Any other has a leader.
-void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, GroupSetup group, Descriptors d, HomePid starter) {
+// After a failure `d` must stay open until the exit: the command uses the same heap as soon as the word's pipe ends.
+void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, GroupSetup group, Descriptors& d, HomePid starter) {
     bool is_waited_for = hold != nullptr;
     job_clocks() = o.clocks;
     auto tell = [&](const std::string& sentence, bool is_nodes_fault = false) {
@@ -270,7 +271,7 @@ struct Start {
         d.word_read.reset();
         become_supervisor({&d.go_read, &d.word_write, &d.stats, &d.trace, &d.messages, &d.tie, &d.timeline});
         sigprocmask(SIG_SETMASK, &s.signals, nullptr);      // all were, for who was in between: see make_supervisor
-        supervise(s.options, {.is_named_by_user = true}, s.hold, {.is_listed = !s.options.more_nodes.empty()}, std::move(d), s.starter);
+        supervise(s.options, {.is_named_by_user = true}, s.hold, {.is_listed = !s.options.more_nodes.empty()}, d, s.starter);
         await_own_outputs();
         _exit(0);
     }
@@ -363,7 +364,7 @@ int member_main() {
     o.saves = order->saves, o.clocks = order->clocks;
     o.rules.steering.is_wide = order->is_wide;
     o.rules.steering.recover = order->recover;
-    supervise(o, order->node, {}, std::move(group), std::move(d), order->command);
+    supervise(o, order->node, {}, std::move(group), d, order->command);
     await_own_outputs();
     return 0;
 }
