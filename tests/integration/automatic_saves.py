@@ -8,7 +8,7 @@ import struct
 from context import supervisor_of
 from harness import processes
 from harness.cluster import await_value
-from saving import PROGRAMS, QUIET, TWO_CHILDREN, Saves
+from saving import MAY_HAVE_RUN_ON, PROGRAMS, QUIET, SAVED, TWO_CHILDREN, Saves
 
 PAGE = 4096
 OFTEN = "--save-every=1s"
@@ -54,10 +54,11 @@ def crash(saves, job):
     is_ended(saves, job, -signal.SIGKILL)
 
 
-def expect_restored(saves, expression, wanted):
+def expect_restored(saves, expression, wanted, err=MAY_HAVE_RUN_ON):
     job = saves.restore("--no-save")
     saves.answers(job, expression, wanted)
-    saves.finish(job)
+    saves.finish(job, err)
+    saves.file.unlink()
 
 
 def case_periodic_saves_write_only_what_has_changed(ctx):
@@ -91,10 +92,9 @@ def case_a_shutdown_saves_a_job(ctx):
             for pid in everyone:
                 os.kill(pid, number)
 
-        is_ended(saves, job, -signal.SIGKILL, err=QUIET)
+        is_ended(saves, job, -signal.SIGKILL, err=SAVED)
         ctx.expect(not (saves.work / "cleaned").exists(), "the job's handler has run")
         expect_restored(saves, "[os.kill(pid, signal.SIGUSR1) or os.wait()[1] for pid in children]", [10, 10])
-        saves.file.unlink()
 
 
 def case_a_signal_to_a_child_or_a_supervisor_saves_a_job_and_has_its_effect(ctx):
@@ -120,7 +120,7 @@ def case_a_shutdown_that_reaches_a_worker_first_saves_it_alive(ctx):
     os.kill(int(saves.ask(job, "child")), signal.SIGTERM)
     await_value(lambda: processes.is_stopped(job.pid), bool, "the job to be frozen")
     job.terminate()
-    is_ended(saves, job, -signal.SIGKILL, err=QUIET)
+    is_ended(saves, job, -signal.SIGKILL, err=SAVED)
     expect_restored(saves, "os.kill(child, signal.SIGUSR1) or os.wait()[1]", signal.SIGUSR1.value)
 
 
@@ -136,7 +136,7 @@ def case_a_job_that_handles_an_interrupt_keeps_its_last_save(ctx):
     await_value(call.read_text, lambda now: now.startswith("0 0x0 "), "it to wait for input")
     job.terminate()
     is_ended(saves, job, 3)
-    expect_restored(saves, "seen", [])
+    expect_restored(saves, "seen", [], "/cleaned: it is new")
 
 
 def case_periodic_saves_let_a_long_time_out_expire(ctx):
@@ -172,7 +172,7 @@ def case_a_job_that_cannot_be_saved_says_so_and_gets_its_signal(ctx):
     ctx.expect("a network socket" in (said := saves.error_line_of(job)), f"after a good save it says {said!r}")
     job.terminate()
     is_ended(saves, job, 3)
-    expect_restored(saves, "listener.fileno()", -1)
+    expect_restored(saves, "listener.fileno()", -1, "/cleaned: it is new")
 
 
 def case_the_line_about_a_lost_process_names_the_last_save(ctx):
@@ -199,7 +199,7 @@ def case_a_restored_job_goes_on_saving_itself(ctx):
         saves.answers(job, "(count := count + 1)", count)
         await_next_save(saves)
         job.send_signal(number)
-        is_ended(saves, job, -signal.SIGKILL, err=QUIET)
+        is_ended(saves, job, -signal.SIGKILL, err=SAVED)
         last = saves.file.read_bytes()
         job = saves.restore(*["--no-save"] * (count == 2))
     saves.answers(job, "count", 2)

@@ -263,6 +263,8 @@ def case_large_mappings_move_and_follow_changes_at_home(ctx):
 def case_a_large_mapping_with_many_calls_comes_home(ctx):
     guest = Guest(ctx)
     guest.does("f = open('file', 'w+'); f.truncate(64 << 20); m = mmap.mmap(f.fileno(), 0); m[::4096] = b'x' * 16384")
-    wait_until(ctx, lambda: ask(ctx, guest.process, "m[0]") == "120" and not guest.is_away(), "it stays away", 60)
+    # The calls must fill most of its time, however slowly this test asks.
+    calls = "[os.utime('.') for _ in range(200)] and m[0]"
+    wait_until(ctx, lambda: ask(ctx, guest.process, calls) == "120" and not guest.is_away(), "it stays away", 60)
     ctx.expect(ctx.end(guest.process, b"") == (0, b"", b""), "the guest has not ended well")
     ctx.expect(pathlib.Path(ctx.stage.work, "file").read_bytes().count(b"x") == 16384, "stores are lost")

@@ -9,7 +9,7 @@ import shutil
 import signal
 import socket
 
-from context import read_line, supervisor_of, tracer_of, wait_until
+from context import guests_of, read_line, supervisor_of, tracer_of, wait_until
 from harness import isolation
 from harness.node import Node
 
@@ -47,8 +47,8 @@ FLAGS = {
     "jobs": "-a --all --json",
     "cancel": "--kill-after",
     "save": "--exit --save-secrets",
-    "restore": "--truncate-outputs --info --json --name --on --to --local-node --home --nodes --recover --save-to "
-               "--save-every --save-secrets --no-save --grace --allow-richer-cpus --insecure",
+    "restore": "--truncate-outputs --accept --info --json --name --on --to --local-node --home --nodes --recover "
+               "--save-to --save-every --save-secrets --no-save --grace --allow-richer-cpus --insecure",
 }
 CLUSTER_FLAGS = {
     "init": "--name --listen --no-start", "add": "--restart --force --submit-only", "upgrade": "", "start": "",
@@ -146,6 +146,11 @@ class Script:
 
     def is_at(self, pid, place):
         wait_until(self.ctx, lambda: self.row_of(pid).get("place") == place, f"ps does not show {pid} at {place}")
+
+    def has_left_node(self, pid):
+        """It is at home, and still in its job."""
+        self.is_at(pid, "home")
+        wait_until(self.ctx, lambda: not guests_of(pid), f"{pid} still has a guest")
 
     def is_untraced(self, pid):
         wait_until(self.ctx, lambda: not tracer_of(pid), f"{pid} is still traced")
@@ -438,7 +443,7 @@ def case_interface_of_save_and_restore(ctx):
         script.has(info, SAVE)
         script.has(info["processes"][0], SAVE_PROCESS)
         script.has(info["files"][0], SAVE_FILE)
-        wanted |= {"version": 1, "name": "sweep", "bytes": os.path.getsize(path), "kernel": os.uname().release,
+        wanted |= {"version": 2, "name": "sweep", "bytes": os.path.getsize(path), "kernel": os.uname().release,
                    "files": [{"path": log, "bytes": 5, "output": True}]}
         seen = [(each["pid"], each["threads"], each["directory"]) for each in info["processes"]]
         ctx.expect(info | wanted == info and seen == [(job.pid, 1, ctx.stage.work)], f"--info gives {info}")

@@ -8,7 +8,7 @@ from automatic_saves import CLEANS_UP, expect_restored, is_ended, saving_job
 from context import guests_of, supervisor_of
 from harness import processes
 from harness.cluster import await_value
-from saving import QUIET, Saves
+from saving import QUIET, SAVED, Saves
 
 CHILD = "child = os.fork() or signal.pause()\n"
 # A connection waits at its socket until there is a file called "stopped".
@@ -23,10 +23,9 @@ threading.Thread(target=accept).start()
 
 
 def expect_saved_with_child(saves, job):
-    is_ended(saves, job, -signal.SIGKILL, err=QUIET)
+    is_ended(saves, job, -signal.SIGKILL, err=SAVED)
     saves.expect(not (saves.work / "cleaned").exists(), "a handler has run")
     expect_restored(saves, "os.kill(child, signal.SIGUSR1) or os.waitpid(child, 0)[1]", signal.SIGUSR1.value)
-    saves.file.unlink()
 
 
 @contextlib.contextmanager
@@ -94,10 +93,10 @@ def case_programs_that_start_on_a_node_are_saved_at_any_moment(ctx):
         for _ in range(100):
             saves.line_of(job)
         os.killpg(job.pid, signal.SIGTERM)
-        is_ended(saves, job, -signal.SIGKILL, err=QUIET)
+        is_ended(saves, job, -signal.SIGKILL, err=SAVED)
         job = saves.restore(*saves.on_node(), start_new_session=True)
     saves.write("stop", "")
-    saves.ends(job, 0, err=QUIET)
+    saves.ends(job, 0, err=r"\A(omxsup: warning: these files differ.*\n  \S+/stop: it is new\n)?\Z")
 
 
 def close_output(job):
@@ -119,6 +118,7 @@ def case_a_job_that_may_be_damaged_keeps_its_previous_save(ctx):
         job.terminate()
         is_ended(saves, job, -signal.SIGTERM, err=reason)
         ctx.expect(saves.file.read_bytes() == previous, f"the job {reason}, but is saved")
+        saves.file.unlink()
 
 
 def case_a_guest_stops_at_its_signal_and_the_save_before_a_hang_up_is_kept(ctx):
@@ -133,7 +133,7 @@ def case_a_guest_stops_at_its_signal_and_the_save_before_a_hang_up_is_kept(ctx):
         job.send_signal(signal.SIGHUP)
         await_value(lambda: any(map(processes.is_stopped, threads)), bool, "the guest to stop")
         close_output(job)
-    is_ended(saves, job, -signal.SIGKILL, err=QUIET)
+    is_ended(saves, job, -signal.SIGKILL, err=SAVED)
     ctx.expect(os.stat(f"{saves.file}.earlier").st_ino == previous, "the previous save is not kept")
     expect_restored(saves, "threading.active_count()", 2)
 
@@ -145,7 +145,7 @@ def case_the_last_save_is_tried_again_and_says_why_it_fails(ctx):
         job.terminate()
         await_value(lambda: all(map(processes.is_stopped, os.listdir(f"/proc/{job.pid}/task"))), bool, "its stop")
         saves.write("stopped", "")
-    is_ended(saves, job, -signal.SIGKILL, err=QUIET)
+    is_ended(saves, job, -signal.SIGKILL, err=SAVED)
     expect_restored(saves, "client.recv(8)", b"accepted")
     (saves.work / "stopped").unlink()
     for setup, reason in (ACCEPTS_LATE, "a connection waits"), ("network = socket.socket()", "a network socket"):

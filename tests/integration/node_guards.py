@@ -65,7 +65,7 @@ def expect_job_to_survive(script, node, command, number, choose_targets):
         for pid in targets:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, sent)
-    script.is_untraced(job.pid)
+    script.has_left_node(job.pid)
     if command == SHELL_THAT_COMPUTES:
         job.send_signal(signal.SIGUSR1)
     script.ends(job, 7, out=r"\A\Z", given=b"\n")

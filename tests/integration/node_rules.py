@@ -47,7 +47,7 @@ def case_a_node_reloads_its_rules_and_loses_no_guest(ctx):
         script.call("migrate", job.pid, node.address)
         script.is_at(job.pid, "alpha")
         reload(ctx, node, refusing)
-        script.is_untraced(job.pid)
+        script.has_left_node(job.pid)
         script.fails("run", "--on", node.address, "true", naming=naming)
     script.ends(job, 7, given=b"\n")
 

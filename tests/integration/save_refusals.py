@@ -169,6 +169,7 @@ def case_a_save_replaces_only_a_save(ctx):
     for target in thesis, saves.work, "/dev/null", "missing/job.omx":
         saves.fails("save", "--exit", job.pid, target, naming="is not saved")
     ctx.expect(thesis.read_text() == "irreplaceable", "another kind of file is replaced")
+    saves.fails("save", job.pid, "/", naming="it is a directory")
     for umask in 0, 0o277:
         saves.save(job.pid, umask=umask)
         ctx.expect((mode := saves.file.stat().st_mode & 0o7777) == 0o600, f"umask {umask:o} gives the mode {mode:o}")
@@ -270,12 +271,12 @@ def case_a_restore_cuts_outputs_that_have_only_grown(ctx):
     saves = Saves(ctx)
     job = saves.answerer("log = open('log', 'ab', 0); log.write(b'saved ')", *saves.on_node())
     saves.save(job.pid)
-    for word, cut in ("first", None), ("second", "log.cut"), ("third", "log.cut-2"):
+    for word, cut in ("first", None), ("second", "job.omx.log.cut"), ("third", "job.omx.log.cut-2"):
         job = saves.restore("--truncate-outputs") if cut else job
         saves.answers(job, f"log.write(b'{word}')", len(word))
         saves.finish(job, err=rf"log is cut to 6 bytes, and the rest is in .*/{cut}$" if cut else QUIET)
-    files = {path.name: path.read_text() for path in saves.work.iterdir()}
-    ctx.expect(files == {"log": "saved third", "log.cut": "first", "log.cut-2": "second"}, f"the files are {files}")
+    files = [path.read_text() for path in (*saves.work.iterdir(), *sorted(saves.file.parent.glob("job.omx.*")))]
+    ctx.expect(files == ["saved third", "first", "second"], f"the files have {files}")
     saves.write("log", "other and longer")
     saves.refuses_to_restore("log: its content has changed", "--truncate-outputs")
 
@@ -283,6 +284,7 @@ def case_a_restore_cuts_outputs_that_have_only_grown(ctx):
 def case_a_restore_refuses_while_the_job_or_a_holder_of_its_lock_runs(ctx):
     saves = Saves(ctx)
     for options in (), saves.on_node():
+        saves.file.unlink(missing_ok=True)
         job = saves.answerer("fcntl.flock(lock := open('lock', 'w'), fcntl.LOCK_EX)", *options)
         saves.save(job.pid)
         saves.refuses_to_restore("still runs on this machine")
@@ -340,12 +342,22 @@ def case_a_restore_refuses_a_bad_file(ctx):
 def case_a_save_of_version_1_is_restored(ctx):
     """Its program copies a line, and has its child print what a pipe held. The program's file does not exist."""
     saves = Saves(ctx)
-    saves.file.write_bytes((pathlib.Path(__file__).parents[1] / "samples/save-v1").read_bytes())
+    saves.file.write_bytes(sample := (pathlib.Path(__file__).parents[1] / "samples/save-v1").read_bytes())
     saves.file.chmod(0o600)
     ctx.user.give(saves.file)
     job = saves.restore(stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     out, _ = job.communicate(b"hello\n", ctx.stage.timeout_s)
     ctx.expect((job.returncode, out) == (7, b"hello\nfrom the pipe\n"), f"it gave {job.returncode} and {out}")
+    ctx.expect(saves.file.read_bytes() == sample, "the restore has changed the file")
+
+
+def case_a_save_of_version_2_is_restored(ctx):
+    """Its program copies a line. It has noted a file that does not exist."""
+    saves = Saves(ctx)
+    saves.file.write_bytes((pathlib.Path(__file__).parents[1] / "samples/save-v2").read_bytes())
+    saves.file.chmod(0o600)
+    ctx.user.give(saves.file)
+    saves.ends(saves.restore(), 7, out=r"\Ahello\n\Z", err="^  /tmp/sample-state: it is missing$", given=b"hello\n")
 
 
 def case_a_job_that_does_not_fit_at_home_is_refused_and_runs_on(ctx):

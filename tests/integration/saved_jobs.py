@@ -10,7 +10,7 @@ from harness import processes
 from harness.cluster import await_value
 from harness.mortal_nodes import mortal_cluster
 from hosts import as_user
-from saving import ANSWERS, PYTHON, QUIET, TWO_CHILDREN, Saves
+from saving import ANSWERS, MAY_HAVE_RUN_ON, PYTHON, QUIET, TWO_CHILDREN, Saves
 from task_queue import LARGE
 from terminal import PROMPT, Terminal
 from ushering import tight_home
@@ -176,7 +176,7 @@ def case_a_job_is_restored_with_the_library_that_it_had(ctx):
             if place:
                 wait_until(ctx, lambda: [row["place"] for row in saves.rows()] == ["testnode"], "it stays at home")
             saves.answers(job, "library.version(1 << 19)", version)
-            saves.finish(job)
+            saves.finish(job, err=MAY_HAVE_RUN_ON if is_replaced_before_the_save else "version.so: it has changed")
             ctx.complaints += ctx.stage.leftover_processes()
 
 
@@ -195,8 +195,8 @@ def case_a_restored_job_gets_the_streams_and_signals_of_restore(ctx):
         job.send_signal(number)
         job.wait(ctx.stage.timeout_s)
         ctx.complaints += ctx.stage.leftover_processes()
-        saves.ends(job, -number, err=QUIET)
-    saves.ends(saves.restore(), 7, out=r"\A5\n\Z", err=QUIET, given=b"os.write(2, b'after')\n")
+        saves.ends(job, -number, err=MAY_HAVE_RUN_ON)
+    saves.ends(saves.restore(), 7, out=r"\A5\n\Z", err=MAY_HAVE_RUN_ON, given=b"os.write(2, b'after')\n")
     ctx.expect((said := (saves.work / "errors").read_text()) == "before after", f"the redirected stream has {said!r}")
 
 

@@ -59,6 +59,7 @@ def case_a_save_warns_of_input_that_it_leaves_behind(ctx):
     os.write(saves.ready(job).stdin.fileno(), b"unread\n")
     saves.call("save", "--exit", job.pid, saves.file, err="standard input is a pipe from outside with unread data")
     saves.ends(job, -signal.SIGKILL)
+    saves.file.unlink()
     saves.save_and_end(saves.answerer())
     saves.ends(saves.restore(before=["sh", "-c", 'exec "$@" </dev/null', "sh"]), 7, err="standard input was a pipe")
 
@@ -74,7 +75,7 @@ def case_a_restore_brings_back_shared_memory_and_the_directory_of_a_socket(ctx):
     shutil.rmtree(saves.work / "own")
     job = saves.restore()
     saves.answers(job, "memory[-1:], socket.socket(socket.AF_UNIX).connect_ex(name)", (b"7", 0))
-    saves.finish(job)
+    saves.finish(job, err="/own: it is missing")
     job = saves.answerer(f"file = open('{segment}')")
     saves.call("save", job.pid, saves.file, err=f"a restore needs {segment}, which a reboot deletes")
     saves.finish(job)

@@ -14,6 +14,9 @@ PYTHON = "/usr/bin/python3", "-S"
 PROGRAMS = pathlib.Path(__file__).parents[1] / "programs"
 # On a busy machine a move may be slow enough for a notice.
 QUIET = r"\A(omxsup: waiting for process .*\n)*\Z"
+SAVED = r"\Aomxsup: the job is saved; `omxsup restore \S+\.omx` continues it\n\Z"
+RAN_ON = r"omxsup: warning: the job ran on (to its end )?after its save at [-\d]{10} [:\d]{8}, .*\n"
+MAY_HAVE_RUN_ON = rf"\A({RAN_ON})?" + QUIET.removeprefix(r"\A")
 # It runs its argument, prints "ready", and then prints the value of each line of its input.
 ANSWERS = """import ctypes, fcntl, mmap, os, select, signal, socket, sys, time
 libc = ctypes.CDLL(None)
@@ -81,7 +84,7 @@ class Saves(Script):
     def answers(self, job, expression, wanted):
         self.expect((got := self.ask(job, expression)) == str(wanted), f"{expression} is {got}, not {wanted}")
 
-    def finish(self, job, err=QUIET):
+    def finish(self, job, err=MAY_HAVE_RUN_ON):
         self.ends(job, 7, err=err, given=b"")
 
     def save(self, job, *options, **how):

@@ -62,7 +62,7 @@ def case_top_steers_processes_and_expels_guests(ctx):
         tmux.shows(rf"^ *{second.pid} +\S+ +beta", after=["Enter"])
         tmux.shows(rf"OWNER.*\n.* {first.pid} ", after="g")
         tmux.shows(r"\Aalpha has 0 guests, and is closed.*\(block", after=["Space", "e", "y", "Enter"])
-        script.is_untraced(first.pid)
+        script.has_left_node(first.pid)
         tmux.shows("status 0", after=["Space", "q"])
     script.call("top", "--once", out=rf"^ *{second.pid} +\S+ +beta +\d+ ")
     view = json.loads(script.call("top", "--json")[0])

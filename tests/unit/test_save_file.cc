@@ -4,9 +4,11 @@
 
 #include <filesystem>
 #include <fstream>
+#include <set>
 
 #include "loader/image/image_check.h"
 #include "protocol/security/hex.h"
+#include "supervisor/saving/file/fresh_pids.h"
 #include "supervisor/saving/file/save_writer.h"
 #include "supervisor/saving/file/tree_plan.h"
 #include "tests/unit/filled_message.h"
@@ -169,6 +171,62 @@ TEST_CASE("save file: version 1 of every kind of object has the same encoding") 
     recording.check_bytes("descriptor", to_bytes(filled_message<SavedDescriptor>()));
     recording.check_bytes("timer", to_bytes(filled_message<SavedTimer>()));
     recording.check_bytes("options", to_bytes(filled_message<SavedOptions>()));
+}
+
+TEST_CASE("save file: version 2 is read whole") {
+    auto reader = SaveReader::read(UniqueFd(open(sample_path("save-v2").c_str(), O_RDONLY))).value();
+    TransferMeter meter;
+    CHECK(reader.check_rest(meter));
+    CHECK(reader.header().fate == JobFate::ended_with_save);
+    const auto& notes = reader.job().notes;
+    CHECK(notes.past.pids.size() == 1);
+    auto path_of = [](const NotedFile& file) { return file.path.text(); };
+    CHECK(std::ranges::count(notes.search.files, "/tmp/sample-state", path_of) == 1);
+    Recording("save-manifest-v2.txt").check_bytes("notes", to_bytes(filled_message<SavedNotes>()));
+}
+
+TEST_CASE_FIXTURE(SaveFixture, "save file: the job's fate stays until an update is complete") {
+    auto fate = [&] { return SaveReader::open(path()).value().header().fate; };
+    save("abc");
+    SaveReader::open(path()).value().mark(JobFate::finished);
+    save("xyz", false);
+    CHECK(fate() == JobFate::finished);
+    CHECK(letters() == "abc");
+    save("xyz");
+    CHECK(fate() == JobFate::ran_on);
+    chmod(path().c_str(), S_IRUSR);
+    SaveReader::open(path()).value().mark(JobFate::finished);
+    CHECK(fate() == JobFate::ran_on);
+}
+
+TEST_CASE("fresh pids: they begin far from the used ones, at many places") {
+    std::vector<PidRange> used;
+    pid_t lowest = 0, highest = 0;
+    SUBCASE("behind a short job") {
+        used = {{400, 500}, {900, 900}};
+        lowest = 4000;
+        highest = 25000;
+    }
+    SUBCASE("in front of a job that has used most") {
+        used = {{9000, 31000}};
+        lowest = 1000;
+        highest = 7000;
+    }
+    SUBCASE("between the ends of a range that has wrapped around") {
+        used = {{20000, 12000}};
+        lowest = 12900;
+        highest = 18100;
+    }
+    SUBCASE("anywhere if all have been used") {
+        used = {{5000, 4999}};
+        lowest = 300;
+        highest = 32767;
+    }
+    std::set<pid_t> chosen;
+    for (uint32_t i = 0; i < 1000; i++) chosen.insert(first_fresh_pid(used, 32768, i * 2654435761U));
+    CHECK(*chosen.begin() >= lowest);
+    CHECK(*chosen.rbegin() <= highest);
+    CHECK(chosen.size() > 800);
 }
 
 TEST_CASE("tree plan: each process gets its group and session") {

@@ -61,6 +61,7 @@ struct JobSetup : JobOptions {
     bool founds_job = false;  // It is the leader.
     bool is_trial = false, is_only_for_save = false;
     SaveSchedule saves;
+    UniqueFd save_claim;  // Only the leader has it.
 };
 
 }  // namespace omx

@@ -28,6 +28,7 @@ struct RunOptions : JobOptions {
     bool is_trial = false;                // omxsup runs it for itself, so it gets no record.
     bool is_only_for_save = false;        // Its supervisor holds untraced processes for one save, and then exits.
     SaveSchedule saves;
+    int save_claim = -1;  // A descriptor to copy.
     JobClocks clocks;
     bool prints_summary = false;
     bool logs_stays = false;           // For one of those two, which may be the leader's.

@@ -1,7 +1,5 @@
 #include "supervisor/cli/cluster/member_commands.h"
 
-#include <iostream>
-
 #include "protocol/base/stderr.h"
 #include "supervisor/base/options/run_options.h"
 #include "supervisor/base/os/output.h"
@@ -22,14 +20,6 @@ OnProgress progress_of(const std::string& machine) {
     return [name = printable(machine), last = std::make_shared<std::string>()](const std::string& line) {
         if (std::exchange(*last, line) != line) print_to_stderr("omxsup: {}: {}\n", name, line);
     };
-}
-
-bool can_ask() { return isatty(STDIN_FILENO) && isatty(STDERR_FILENO); }
-
-bool is_confirmed(const std::string& question) {
-    print_to_stderr("omxsup: {} [y/N] ", question);
-    std::string answer;
-    return std::getline(std::cin, answer) && (answer.starts_with('y') || answer.starts_with('Y'));
 }
 
 }  // namespace omx

@@ -34,7 +34,5 @@ int exit_status_of(const Status&);
 void say_now(const std::string& line);
 // It leaves out a line that repeats the one before.
 OnProgress progress_of(const std::string& machine);
-bool can_ask();
-bool is_confirmed(const std::string& question);
 
 }  // namespace omx

@@ -5,6 +5,7 @@
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
+#include "supervisor/base/os/terminal.h"
 #include "supervisor/cli/cluster/member_commands.h"
 #include "supervisor/cli/members/cluster_admin.h"
 #include "supervisor/cli/service/node_service.h"

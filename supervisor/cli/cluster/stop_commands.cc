@@ -2,6 +2,7 @@
 #include <csignal>
 
 #include "protocol/base/stderr.h"
+#include "supervisor/base/os/terminal.h"
 #include "supervisor/cli/cluster/member_commands.h"
 #include "supervisor/cli/members/member_change.h"
 #include "supervisor/cli/members/ssh_dialogue.h"

@@ -116,6 +116,7 @@ std::string job_in_full(const ShownJob& shown) {
     add("State", fmt::format("{} {} {}{}", job.state, now ? "for" : "after",
                              as_duration(static_cast<double>(job.elapsed_ms) / 1000),
                              job.wait_status ? fmt::format(" ({})", end_of_command(*job.wait_status)) : ""));
+    if (!job.save_file.empty()) add("Save file", job.save_file);
     if (now) {
         add("Now", fmt::format("{} running, {} waiting, {:.1f} CPUs in use on {}", count_of_processes(now->running),
                                now->waiting, now->cpus, fmt::join(now->places, ", ")));
@@ -143,6 +144,7 @@ Json json_of(const ShownJob& shown) {
                          {"user", shown.user},
                          {"home", job.home},
                          {"state", job.state},
+                         {"save_file", job.save_file},
                          {"exit_status", job.wait_status && WIFEXITED(status) ? Json(WEXITSTATUS(status)) : Json()},
                          {"signal", job.wait_status && !WIFEXITED(status) ? Json(WTERMSIG(status)) : Json()},
                          {"started_ms", job.identity.started_ms},

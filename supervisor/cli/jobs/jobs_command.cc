@@ -10,6 +10,7 @@
 #include "protocol/base/stderr.h"
 #include "supervisor/base/os/output.h"
 #include "supervisor/cli/jobs/job_commands.h"
+#include "supervisor/cli/jobs/job_processes.h"
 #include "supervisor/cli/jobs/job_views.h"
 #include "supervisor/cli/jobs/running_jobs.h"
 #include "supervisor/job/history/job_account.h"
@@ -124,6 +125,12 @@ Result<ShownJob> find_job(const std::vector<RunningJob>& running, const PsRows& 
     auto named = jobs_named(running, word);
     auto live = std::ranges::find_if(named.rbegin(), named.rend(), [](auto* job) { return !job->processes.empty(); });
     if (live != named.rend()) return shown_now(**live, earlier);
+    // Only the record has all about a job that has just ended.
+    double deadline = monotonic_seconds() + 2;
+    for (const auto* job : named)
+        for (const auto& each : job->supervisors)
+            if (auto leader = each.job.is_leader ? KnownProcess::of(HomePid(each.supervisor)) : std::nullopt)
+                await_end(*leader, deadline);
     auto all = ended_jobs();
     for (const auto* job : named) add_unless_recorded(all, shown_now(*job, earlier));
     auto found =

@@ -333,7 +333,7 @@ CLI::App* add_jobs(CLI::App& app, Parsed& p) {
 CLI::App* add_save(CLI::App& app, Parsed& p) {
     auto save = app.add_subcommand("save", "Write a job to a file, from which `omxsup restore` continues it");
     save->add_option("JOB", p.save.job, "Its id, its name, or the pid of its first process")->required();
-    save->add_option("FILE", p.save.file, "An earlier save there is replaced")->required();
+    save->add_option("FILE", p.save.file, "An earlier save there is replaced, or renamed if another job may still need it")->required();
     save->add_flag("--exit", p.save.ends_job, "End the job when the file is on the disk");
     add_secrets_flag(*save, p.save.includes_secrets);
     return save;
@@ -344,7 +344,9 @@ CLI::App* add_restore(CLI::App& app, Parsed& p) {
     restore->footer("Whatever the job did after the save happens again.\n"
                     "It is placed as by `omxsup run`. A job that had --save-to goes on saving itself, to FILE.");
     restore->add_option("FILE", p.restore.file, "What `omxsup save` or `run --save-to` has written")->required();
-    restore->add_flag("--truncate-outputs", p.restore.truncates_outputs, "Cut outputs that have grown since the save, and keep the rest in NAME.cut");
+    restore->add_flag("--truncate-outputs", p.restore.truncates_outputs, "Cut what the job has added to its outputs since the save, and keep that beside FILE");
+    restore->add_option("--accept", p.restore.accepted, "Go on with this file as it is now, although it has changed; may be repeated")
+        ->type_name("PATH")->allow_extra_args(false);
     auto info = restore->add_flag("--info", p.restore.is_info, "Only check the file and describe it");
     restore->add_flag("--json", p.restore.json, "With --info, print JSON")->needs(info);
     add_name_option(*restore, p.run.name);

@@ -30,6 +30,8 @@
 #include "supervisor/programs/policy/confinement.h"
 #include "supervisor/programs/policy/ineffective_settings.h"
 #include "supervisor/saving/dump/process_census.h"
+#include "supervisor/job/history/save_owner.h"
+#include "supervisor/saving/file/save_claim.h"
 #include "supervisor/saving/file/save_writer.h"
 #include "supervisor/links/ssh/tunnel.h"
 #include "supervisor/programs/wide/cpus_variable.h"
@@ -174,15 +176,20 @@ Status check_outputs(const RunOptions& o) {
     return check_output("--timeline", o.timeline);
 }
 
-// The supervisor has another working directory.
-Status prepare_saves(RunOptions& o) {
+// Returns the claim to the file. The supervisor has another working directory.
+Result<UniqueFd> prepare_saves(RunOptions& o) {
     auto& file = o.saves.file;
     if (file.empty()) return {};
     if (confines_programs(o.rules.policy)) return fail("--save-to: a job that deny-paths or deny-calls confine cannot be saved");
-    if (auto usable = check_save_target(file); !usable) return fail(fmt::format("--save-to {}: {}", printable(file), usable.error().what));
-    std::error_code error;
-    file = std::filesystem::absolute(file, error);
-    return error ? fail("--save-to: the working directory is gone") : Status();
+    auto refuse = [&](const Error& error) { return fail(fmt::format("--save-to {}: {}", printable(file), error.what)); };
+    if (auto usable = check_save_target(file); !usable) return refuse(usable.error());
+    auto claim = claim_save_file(file);
+    if (!claim) return refuse(claim.error());
+    if (auto free = o.saves.has_file ? Status() : check_save_is_free(file, o.identity->id); !free) return refuse(free.error());
+    file = real_path_of(file);
+    if (!file.starts_with('/')) return fail("--save-to: the working directory is gone");
+    o.save_claim = claim->get();
+    return claim;
 }
 
 // Otherwise `omxsup jobs NAME` would tell of an earlier job.
@@ -209,16 +216,18 @@ Result<HomePid> start_supervisors(RunOptions o, const TakeHold& hold) {
     }
 }
 
-Status prepare_to_resume(RunOptions& o) {
+Result<UniqueFd> prepare_to_resume(RunOptions& o) {
     auto loaded = load_policy();
     if (loaded.has_unread_denials || confines_programs(loaded.policy))
         return fail("the policy's deny-paths and deny-calls cannot be enforced on a restored job");
     if (!loaded.mistake.empty()) complain(loaded.mistake, 0);
     o.rules.policy = std::move(loaded.policy);
     o.allows_richer_cpus |= o.rules.policy.allows_richer_cpus();
-    OMX_TRY(prepare_saves(o));
+    auto claim = prepare_saves(o);
+    if (!claim) return claim;
     if (o.where_defaulted && connect_to_daemon(daemon_socket_name())) o.balancing.daemon = daemon_socket_name();
-    return !names_ssh_place(o) || use_tunnels(o) ? Status() : fail("no node can be reached");
+    if (names_ssh_place(o) && !use_tunnels(o)) return fail("no node can be reached");
+    return claim;
 }
 
 int run_main(const RunOptions& given) {
@@ -236,7 +245,8 @@ int run_main(const RunOptions& given) {
     o.rules.policy = std::move(loaded.policy);
     o.allows_richer_cpus |= o.rules.policy.allows_richer_cpus();
     o.identity = identity;
-    if (auto ready = prepare_saves(o); !ready) return complain(ready.error().what, kExitOurFailure);
+    auto claim = prepare_saves(o);
+    if (!claim) return complain(claim.error().what, kExitOurFailure);
     return record_failure(o, identity, start_job(o));
 }
 

@@ -8,7 +8,8 @@ namespace omx {
 int run_main(const RunOptions&);
 
 // For a job whose processes exist already. It applies the policy, and finds the job's balancer or opens its tunnels.
-Status prepare_to_resume(RunOptions&);
+// It returns the claim to the file of --save-to.
+Result<UniqueFd> prepare_to_resume(RunOptions&);
 // Returns the leader.
 Result<HomePid> start_supervisors(RunOptions, const TakeHold&);
 

@@ -14,6 +14,7 @@
 #include "supervisor/links/control/control_socket.h"
 #include "supervisor/links/control/handover_lock.h"
 #include "supervisor/process/tracing/seizing.h"
+#include "supervisor/saving/dump/save_obstacles.h"
 
 namespace omx {
 namespace {
@@ -132,7 +133,11 @@ JobCut::Survey JobCut::survey() {
         else if (job.identity.id != job_.id)
             continue;
 
-        for (const auto& [pid, row] : job.processes) seeds.push_back(pid), found.bytes_away += bytes_away(row.placed);
+        for (const auto& [pid, row] : job.processes) {
+            seeds.push_back(pid);
+            found.bytes_away += bytes_away(row.placed);
+            if (row.placed.place != "home") found.guests.insert(pid);
+        }
         for (const auto& listing : job.supervisors) {
             supervisors.insert(listing.supervisor);
             const auto& tally = listing.job.tally;
@@ -162,15 +167,30 @@ Status JobCut::supervise_untraced(const std::vector<TreeMember>& tree) {
     return connect(supervisor->value);
 }
 
-Status JobCut::freeze() {
-    // The pid may be another process's by now.
+// The pid may be another process's by now.
+void JobCut::find_root() {
     auto command = KnownProcess::of(job_.pid);
     root_ = command && command->age_ms() + 1000 >= job_.age_ms() ? root_of(job_.pid) : HomePid();
+}
+
+std::map<HomePid, std::string> JobCut::find_obstacles(const StandardStreams& at_its_start) {
+    find_root();
+    auto found = survey();
+    links_.clear();
+    if (found.silent || tree_.empty()) return {};
+    auto obstacles = find_save_obstacles(tree_, found.guests, at_its_start, terms_.includes_secrets);
+    if (auto room = check_room_at_home(tree_.front().pid, found.bytes_away); !room)
+        obstacles[HomePid()] = room.error().what;
+    return obstacles;
+}
+
+Status JobCut::freeze() {
+    find_root();
     meter_.begin("the job comes home and stops");
     double deadline = monotonic_seconds() + kFreezePatienceS;
     bool has_room = false;
     for (size_t most_held = 0;;) {
-        auto [silent, away] = survey();
+        auto [silent, away, guests] = survey();
         if (tree_.empty()) return fail("it has ended");
         const TreeMember* loose = nullptr;
         for (const auto& member : tree_) {
@@ -219,7 +239,17 @@ Status JobCut::check_frozen() {
     return {};
 }
 
-Status JobCut::end() {
+Status JobCut::end(const std::string& file) {
+    constexpr size_t kPieceBytes = 120;
+    // A supervisor of release 0.4 answers with a listing.
+    for (size_t at = 0; at < file.size(); at += kPieceBytes) {
+        AskFrame ask{.wish = Wish::list,
+                     .pid = HomePid(std::to_underlying(JobRequest::name_file)),
+                     .place = to_hex(RawText(file.substr(at, kPieceBytes)))};
+        for (auto& [supervisor, link] : links_) link->send(FrameType::ask, 0, ask);
+        for (auto& [supervisor, link] : links_) std::ignore = await_answer(supervisor, *link);
+        std::erase_if(links_, [](const auto& each) { return !each.second; });
+    }
     std::vector<KnownProcess> processes;
     for (const auto& member : tree_)
         if (auto process = KnownProcess::of(member.pid)) processes.push_back(*process);

@@ -30,8 +30,10 @@ public:
     // Those with which the job began, or zeroes if that is not known.
     [[nodiscard]] const StandardStreams& streams() const { return streams_; }
     [[nodiscard]] const Ranges& holes_of(pid_t home_pid) const { return dumps_.at(home_pid).holes; }
-    // Kills the processes.
-    Status end();
+    // Kills the processes, and has the job's record name that file.
+    Status end(const std::string& file);
+    // Leaves the job alone. Each process has one sentence at most.
+    std::map<HomePid, std::string> find_obstacles(const StandardStreams& at_its_start);
     void thaw();
     // Signals that wait for the save keep waiting.
     void thaw_for_another_try();
@@ -42,7 +44,9 @@ private:
     struct Survey {
         pid_t silent = 0;  // A supervisor without whose answer it may be incomplete.
         uint64_t bytes_away = 0;
+        std::set<HomePid> guests;
     };
+    void find_root();
     // Finds the tree.
     Survey survey();
     Status connect(pid_t supervisor);

@@ -20,10 +20,12 @@
 #include "supervisor/base/os/output.h"
 #include "supervisor/cli/jobs/running_jobs.h"
 #include "supervisor/cli/run/run.h"
+#include "supervisor/cli/saving/restore_warnings.h"
 #include "supervisor/cli/saving/save_info.h"
+#include "supervisor/job/history/save_owner.h"
 #include "supervisor/links/control/asking.h"
 #include "supervisor/links/control/control_socket.h"
-#include "supervisor/saving/restore/changed_files.h"
+#include "supervisor/saving/file/save_claim.h"
 #include "supervisor/saving/restore/job_init.h"
 #include "supervisor/saving/restore/job_proxy.h"
 
@@ -130,19 +132,6 @@ Result<std::vector<HeldProcess>> take_parked(const SavedJob& job, const JobInit&
     return all;
 }
 
-// A terminal is open for writing too.
-void warn_of_missing_input(const SavedJob& job) {
-    auto is_piped_input = [&](const SavedOpenFile& file) {
-        const auto* stream = std::get_if<SavedStream>(&job.objects[file.object]);
-        return stream && stream->number == STDIN_FILENO && (file.flags & O_ACCMODE) == O_RDONLY;
-    };
-    if (struct stat input{};
-        fstat(STDIN_FILENO, &input) == 0 && S_ISCHR(input.st_mode) && std::ranges::any_of(job.files, is_piped_input))
-        print_to_stderr(
-            "omxsup: warning: the job's standard input was a pipe from outside, and it gets the rest of that only from "
-            "a pipe into `omxsup restore`\n");
-}
-
 int end_as(int status) {
     if (!WIFSIGNALED(status)) return WEXITSTATUS(status);
     sigset_t fatal;
@@ -156,15 +145,22 @@ int end_as(int status) {
 
 // Returns the wait status.
 Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions& given) {
-    const auto& job = reader->job();
+    auto& job = reader->job();
     auto options = options_for(job, given);
-    OMX_TRY(prepare_to_resume(options));
     auto sign = claim_job(job);
     if (!sign) return std::unexpected(sign.error());
+    auto file_claim = prepare_to_resume(options);
+    if (!file_claim) return std::unexpected(file_claim.error());
     OMX_TRY(check_machine(*reader));
     TransferMeter meter;
-    auto changed = ChangedFiles::check(job, given.truncates_outputs, meter);
+    auto fate = fate_of(*reader, given.file);
+    FileTerms terms{given.file, {}, given.truncates_outputs, fate != JobFate::ended_with_save};
+    for (const auto& path : given.accepted) terms.accepted.insert(real_path_of(path));
+    auto changed = ChangedFiles::check(job, terms, meter);
     if (!changed) return std::unexpected(changed.error());
+    RestoreWarnings warnings(job, fate, terms, meter);
+    meter.clear();
+    OMX_TRY(warnings.ask_if_needed());
     OMX_TRY(changed->recreate(*reader, meter));
     meter.clear();
     auto init = JobInit::start(*reader, std::move(*sign));
@@ -175,7 +171,9 @@ Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions
         job, HomePid(init->outer_id(job.processes.front().pid).value),
         HomePid(job.foreground && foreground != job.processes.end() ? init->outer_id(foreground->pid).value : 0));
     OMX_TRY(changed->truncate());
-    warn_of_missing_input(job);
+    warnings.print(changed->notices(), *init);
+    // These options promise to leave the file alone.
+    if (!given.stops_saving && (options.saves.file.empty() || options.saves.has_file)) reader->mark(JobFate::ran_on);
     options.clocks = init->clocks();
     OMX_TRY(start_supervisors(options, [&](Features) { return take_parked(job, *init, options.rules.steering); }));
     bool has_root = job.root != 0;
@@ -184,9 +182,13 @@ Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions
         if (!process.is_zombie && options.where != RunOptions::Where::home)
             pids.emplace_back(init->outer_id(process.pid).value);
     reader.reset();
+    file_claim->reset();
     for (auto pid : pids) std::ignore = ask_to_move(pid, Wish::away);
     auto status = proxy.await_end(init->statuses());
     init->release();
+    // A job that saves itself knows better. Here another status may be that of an interrupted program.
+    if (status == 0 && options.saves.file.empty() && !given.stops_saving)
+        mark_save(given.file, options.identity->id, JobFate::finished);
     return status.value_or(has_root ? SIGKILL : 0);
 }
 

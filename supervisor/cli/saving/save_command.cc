@@ -2,10 +2,11 @@
 
 #include <fcntl.h>
 #include <fmt/ranges.h>
+#include <poll.h>
+#include <sys/socket.h>
 
 #include <algorithm>
 #include <charconv>
-#include <filesystem>
 #include <thread>
 
 #include "loader/os/cpu_usage.h"
@@ -13,12 +14,17 @@
 #include "loader/os/task_status.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/masks.h"
+#include "protocol/base/stderr.h"
 #include "protocol/security/hex.h"
 #include "supervisor/base/os/output.h"
 #include "supervisor/base/os/self_spawn.h"
 #include "supervisor/cli/saving/job_cut.h"
+#include "supervisor/job/history/save_owner.h"
 #include "supervisor/saving/dump/descriptor_dump.h"
+#include "supervisor/saving/dump/job_past.h"
 #include "supervisor/saving/dump/memory_dump.h"
+#include "supervisor/saving/file/closed_files.h"
+#include "supervisor/saving/file/save_claim.h"
 #include "supervisor/saving/file/tree_plan.h"
 #include "supervisor/saving/restore/job_init.h"
 
@@ -113,6 +119,7 @@ bool is_told_to_end(const SavedJob& job) {
 struct SaveOutcome {
     size_t processes = 0;
     uint64_t written_bytes = 0;
+    std::string notice;  // For the user.
 };
 
 Status write_frozen(const JobCut& cut, SavedJob& job, FileContents& files, OutsideHolders& outside,
@@ -129,6 +136,11 @@ Status write_frozen(const JobCut& cut, SavedJob& job, FileContents& files, Outsi
     }
     meter.begin("its files are read");
     OMX_TRY(files.write(writer, meter));
+    job.notes.shared_outputs = files.shared_outputs(outside);
+    meter.begin("its directories are searched");
+    auto search = note_closed_files(job, meter);
+    if (!search) return std::unexpected(search.error());
+    job.notes.search = std::move(*search);
     meter.begin("its memory is written", expected_bytes);
     for (auto& [process, memory] : memories) OMX_TRY(memory.write(*process, writer, meter));
     return {};
@@ -142,8 +154,30 @@ void keep_earlier_save(const std::string& file) {
     std::ignore = linkat(AT_FDCWD, file.c_str(), AT_FDCWD, other.c_str(), AT_SYMLINK_FOLLOW);
 }
 
-Result<SaveOutcome> save_once(JobCut& cut, const JobIdentity& identity, const SaveOptions& options, bool is_automatic,
-                              TransferMeter& meter) {
+// The job is still frozen. Afterwards its signal may end it, and with it the supervisor that has the line to print.
+void tell_leader(const UniqueFd& leader, const std::string& text) {
+    char end = 0;
+    if (leader && write_text(leader.get(), text, "")) std::ignore = read(leader.get(), &end, 1);
+}
+
+// Returns the line for the user, if there is one.
+Result<std::string> commit_save(SavedJob& job, SaveWriter& writer, const std::string& file, bool is_last,
+                                JobFate fate) {
+    auto notice = writer.earlier() ? "" : keep_unfinished_save(file, job);
+    if (!notice) return notice;
+    if (is_last) {
+        auto line = fmt::format("the job is saved; `omxsup restore {}` continues it", as_command_line({&file, 1}));
+        *notice = notice->empty() ? line : fmt::format("{} ({})", line, *notice);
+        job.notes.last_line = RawText(fmt::format("omxsup: {}\n", *notice));
+    }
+    OMX_TRY(writer.commit(job, fate));
+    return notice;
+}
+
+// Only an automatic save has a socket to the leader.
+Result<SaveOutcome> save_once(JobCut& cut, const JobIdentity& identity, const SaveOptions& options,
+                              const UniqueFd& leader, TransferMeter& meter) {
+    const bool is_automatic = leader.valid();
     auto writer = SaveWriter::open(options.file, is_automatic ? identity.id : "");
     if (!writer) return std::unexpected(writer.error());
     SavedJob job{.id = identity.id, .name = identity.name, .command = identity.command};
@@ -151,10 +185,10 @@ Result<SaveOutcome> save_once(JobCut& cut, const JobIdentity& identity, const Sa
     OMX_TRY(cut.freeze());
     OMX_TRY(cut.dump(job));
     job.machine = machine_as_seen_by(job.processes.front().home_pid);
-    std::error_code error;
-    job.options.saves_itself &=
-        std::filesystem::weakly_canonical(std::filesystem::absolute(options.file, error), error) ==
-        std::filesystem::weakly_canonical(cut.own_file(), error);
+    job.notes.past = past_of(job, identity);
+    job.options.saves_itself &= real_path_of(options.file) == real_path_of(cut.own_file());
+    auto claim = job.options.saves_itself ? UniqueFd() : claim_save_file(options.file);
+    if (!claim) return fail(fmt::format("cannot write {}: {}", printable(options.file), claim.error().what));
     bool is_signalled = is_automatic && drop_ending_signals(job);
     auto signalling_ends = std::chrono::steady_clock::now() + kSignallingTakes;
     OutsideHolders outside(job.processes);
@@ -182,20 +216,21 @@ Result<SaveOutcome> save_once(JobCut& cut, const JobIdentity& identity, const Sa
     // A shutdown allows little time, and syncs everything itself.
     if (!is_automatic || !ends_job) files.sync_file_systems(job.processes);
     OMX_TRY(meter.add(0));
-    OMX_TRY((*writer)->commit(job));
-    if (auto ended = ends_job && !TransferMeter::is_interrupted() ? cut.end() : Status(); !ended)
+    auto notice = commit_save(job, **writer, options.file, is_automatic && ends_job,
+                              ends_job ? JobFate::ended_with_save : JobFate::ran_on);
+    if (!notice) return std::unexpected(notice.error());
+    SaveOutcome outcome{job.processes.size(), (*writer)->written_bytes(), *notice};
+    // A restore may follow as soon as the job has ended.
+    writer->reset();
+    claim->reset();
+    tell_leader(leader, std::string(kSaveSucceeded) + *notice);
+    if (ends_job && TransferMeter::is_interrupted())
+        mark_save(options.file, job.id, JobFate::ran_on);
+    else if (auto ended = ends_job ? cut.end(real_path_of(options.file)) : Status(); !ended)
         return std::unexpected(Error{ended.error().what, EINPROGRESS});
-    return SaveOutcome{job.processes.size(), (*writer)->written_bytes()};
+    return outcome;
 }
 
-// The job is still frozen. Afterwards its signal may end it, and with it the supervisor that has the line to print.
-void tell_outcome(const UniqueFd& leader, const Result<SaveOutcome>& outcome) {
-    char end = 0;
-    if (write_text(leader.get(), outcome ? kSaveSucceeded : outcome.error().what, ""))
-        std::ignore = read(leader.get(), &end, 1);
-}
-
-// Only an automatic save has a socket to the leader.
 Result<SaveOutcome> save_job(Loop& loop, const JobIdentity& identity, const SaveOptions& options,
                              const UniqueFd& leader) {
     constexpr int kMostTries = 12;
@@ -206,18 +241,38 @@ Result<SaveOutcome> save_job(Loop& loop, const JobIdentity& identity, const Save
     for (int tries = 0;;) {
         TransferMeter meter;
         JobCut cut(loop, identity, terms, meter);
-        auto outcome = save_once(cut, identity, options, terms.is_automatic, meter);
+        auto outcome = save_once(cut, identity, options, leader, meter);
         if (!outcome && outcome.error().what.ends_with(kTryAgain) && ++tries < kMostTries) {
             cut.thaw_for_another_try();
         } else if (!outcome && outcome.error().code == EBUSY) {
             cut.thaw();
         } else {
-            if (leader) tell_outcome(leader, outcome);
+            if (!outcome) tell_leader(leader, outcome.error().what);
             return outcome;
         }
         // Two savers that have each got some of the supervisors must not come back together.
         std::this_thread::sleep_for(std::chrono::milliseconds(50 + getpid() % 97));
     }
+}
+
+// Only what two looks find counts, since a look at a running job meets passing states.
+void check_job(Loop& loop, const SaverOrder& order, const UniqueFd& leader) {
+    constexpr int kBetweenLooksMs = 500;
+    auto tell = [&](const std::string& text) { send(leader.get(), text.data(), text.size(), MSG_NOSIGNAL); };
+    if (access(real_path_of(order.file.text()).parent_path().c_str(), W_OK | X_OK) < 0)
+        tell(fail_errno("its directory").error().what);
+    TransferMeter meter;
+    JobCut cut(loop, order.job, {.includes_secrets = order.includes_secrets}, meter);
+    auto first = cut.find_obstacles(order.streams);
+    if (pollfd end{leader.get(), POLLIN, 0}; first.empty() || poll(&end, 1, kBetweenLooksMs) != 0) return;
+    for (const auto& [pid, text] : cut.find_obstacles(order.streams))
+        if (first.contains(pid) && (!pid.value || first[pid] == text)) tell(text);
+}
+
+void mark_finished(const SaverOrder& order) {
+    auto saver = take_spawn_descriptor(2);
+    if (pollfd end{saver.get(), POLLRDHUP, 0}; saver && shutdown(saver.get(), SHUT_WR) == 0) poll(&end, 1, -1);
+    mark_save(order.file.text(), order.job.id, JobFate::finished);
 }
 
 }  // namespace
@@ -234,6 +289,7 @@ int save_main(const SaveOptions& options) {
     if (!outcome)
         return exit_status_after(
             {fmt::format("job {} is not saved: {}", printable(options.job), outcome.error().what)});
+    if (!outcome->notice.empty()) print_to_stderr("omxsup: {}\n", outcome->notice);
     bool has_ended = options.ends_job && !TransferMeter::is_interrupted();
     fmt::print("job {} is saved in {} ({} process{}, {:.1f} MiB), and {}\n", printable(options.job),
                printable(options.file), outcome->processes, outcome->processes == 1 ? "" : "es",
@@ -248,6 +304,9 @@ int saver_main() {
     auto report = take_spawn_descriptor(0);
     auto loop = Loop::make(LoopKind::epoll);
     if (!order || !loop || !report) return 1;
+    if (order->task == SaverOrder::Task::check) check_job(**loop, *order, report);
+    if (order->task == SaverOrder::Task::mark_finished) mark_finished(*order);
+    if (order->task != SaverOrder::Task::save) return 0;
     SaveOptions options{order->job.id, order->file.text(), false, order->includes_secrets};
     return save_job(**loop, order->job, options, report) ? 0 : 1;
 }

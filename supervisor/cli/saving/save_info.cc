@@ -1,7 +1,5 @@
 #include "supervisor/cli/saving/save_info.h"
 
-#include <ctime>
-
 #include "protocol/base/json.h"
 
 namespace omx {
@@ -20,15 +18,11 @@ double in_mebibytes(uint64_t bytes) { return static_cast<double>(bytes) / (1 << 
 
 std::string save_info_text(const SaveReader& reader) {
     const auto& job = reader.job();
-    time_t seconds = job.machine.realtime_ns / 1'000'000'000;
-    tm local{};
-    std::array<char, 64> when{};
-    if (localtime_r(&seconds, &local)) strftime(when.data(), when.size(), "%F %T", &local);
     auto text = fmt::format("Job:      {}{}\nCommand:  {}\nSaved:    {} on {} (Linux {}, {})\n", job.id,
-                            job.name.empty() ? "" : " (" + job.name + ")", job.command, when.data(), job.machine.name,
-                            job.machine.kernel, job.machine.release);
+                            job.name.empty() ? "" : " (" + job.name + ")", job.command, time_of_save(job),
+                            job.machine.name, job.machine.kernel, job.machine.release);
     text += fmt::format("Size:     {:.1f} MiB, in version {} of the format\n", in_mebibytes(reader.header().file_bytes),
-                        SaveHeader::kVersion);
+                        reader.header().version);
     if (job.options.saves_itself)
         text += fmt::format("Saves:    when it is told to end{}\n",
                             job.options.save_every_s ? fmt::format(", and every {} s", job.options.save_every_s) : "");
@@ -58,7 +52,7 @@ std::string save_info_json(const SaveReader& reader) {
     auto of_file = [](const SavedDataFile* file) {
         return Json::object({{"path", file->path.text()}, {"bytes", file->stamp.bytes}, {"output", file->is_output}});
     };
-    return Json::object({{"version", SaveHeader::kVersion},
+    return Json::object({{"version", reader.header().version},
                          {"id", job.id},
                          {"name", job.name},
                          {"command", job.command},

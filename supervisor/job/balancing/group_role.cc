@@ -67,14 +67,14 @@ bool GroupRole::serves_balancer() const {
 }
 
 void GroupRole::close_idle_link() {
-    if (!session_.is_up() || (group_.rows().empty() && setup_.daemon.empty())) return;
+    if (!session_.is_up() || (group_.rows().empty() && setup_.daemon.empty() && !is_winding_down_)) return;
     double now = monotonic_seconds();
     if (table_.count_away() > 0 || hooks_.is_link_busy() || !lent_.empty() || group_.has_unconfirmed()) {
         used_at_ = now;
         return;
     }
     double keep_s = 0;
-    if (serves_balancer() && !detacher_.may_end())
+    if ((serves_balancer() || is_winding_down_) && !detacher_.may_end())
         keep_s = is_winding_down_ || session_.is_broken() ? 0 : kIdleLinkS;
     else if (has_work() || (group_.is_listed() && !detacher_.may_end()))
         return;

@@ -92,10 +92,10 @@ std::string JobBalancing::node_as_numbers() const { return peer_address(link_.fd
 bool JobBalancing::is_locked(const DeputyProcess& p) const { return p.steering.locked && !evictions_.has(p); }
 
 void JobBalancing::on_node_ending(bool only_expels) {
-    if (detacher_.is_asked_to_end()) return;  // Each process of the node that gets a stop signal reports it.
+    if (detacher_.is_asked_to_end()) return;
     auto why = fmt::format("node {} {}", setup_.node_name, only_expels ? "sends its guests away" : "is ending");
-    if (!balancer_ || !role_.serves_balancer()) return detacher_.end_at_home(why, "");
     role_.wind_down();
+    if (!balancer_ || !role_.serves_balancer()) return detacher_.leave_node(why);
     for (auto& [pid, p] : table_.processes()) {
         p->state.call_off_return(false);
         if (p->state.is_remote())

@@ -9,6 +9,7 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
+#include "protocol/security/hex.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/os/home_clocks.h"
 #include "supervisor/job/history/job_history.h"
@@ -17,6 +18,7 @@
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/programs/policy/job_policy.h"
+#include "supervisor/saving/file/saved_files.h"
 
 namespace omx {
 namespace {
@@ -91,7 +93,10 @@ bool JobAccount::answers(uint64_t client, const AskFrame& ask) {
         return control_.send(client, FrameType::library, status), false;
     }
     if (!control_.is_owner(client)) return control_.refuse(client, "only its owner can cancel a job"), true;
-    report_.note({request == JobRequest::kill ? JobEvent::Kind::killed : JobEvent::Kind::cancelled});
+    if (request != JobRequest::name_file)
+        report_.note({request == JobRequest::kill ? JobEvent::Kind::killed : JobEvent::Kind::cancelled});
+    else if (last_save_.size() < PATH_MAX)
+        last_save_ += from_hex<RawText>(ask.place).value_or(RawText()).text();
     return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done}), true;
 }
 
@@ -107,6 +112,7 @@ void JobAccount::record() {
         if (job.state == JobRecord::kEnded) job.state = JobRecord::kDetached;
     }
     add_summary(job, summary);
+    job.save_file = last_save_.empty() && setup_.saves.has_file ? setup_.saves.file : last_save_;
     // Nothing has come of an attach whose process could not leave.
     bool has_left = std::ranges::any_of(summary.cpu_s_by_node(), [](auto& each) { return !each.first.empty(); });
     if (job.state == JobRecord::kDetached && setup_.held.front().runs && !has_left && !job_clocks().time_namespace)

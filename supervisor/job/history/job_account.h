@@ -42,6 +42,7 @@ private:
     std::function<bool(HomePid)> is_waiting_;
 
     UniqueFd command_;
+    std::string last_save_;
 };
 
 }  // namespace omx

@@ -31,9 +31,12 @@ bool read_number(std::string_view text, uint64_t& number, uint64_t most = uint64
 }
 
 auto texts_of(auto& job) {
-    return std::array{std::pair{"id", &job.identity.id}, std::pair{"name", &job.identity.name},
-                      std::pair{"command", &job.identity.command}, std::pair{"state", &job.state},
-                      std::pair{"home", &job.home}};
+    return std::array{std::pair{"id", &job.identity.id},
+                      std::pair{"name", &job.identity.name},
+                      std::pair{"command", &job.identity.command},
+                      std::pair{"state", &job.state},
+                      std::pair{"home", &job.home},
+                      std::pair{"save-file", &job.save_file}};
 }
 
 auto numbers_of(auto& job) {

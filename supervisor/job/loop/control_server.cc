@@ -90,8 +90,7 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.by_balancer && ask.place != kByOwnerOfHome && balancing_.is_locked(*p)) return control_.refuse(client, "it is locked");
     if (ask.wish == Wish::away || ask.wish == Wish::next_node) policy_.reread();
     if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
-    if ((p && p->state.is_exiting()) || !(session_.is_up() || balancing_.has_balancer() || !group_.rows().empty()))
-        return control_.refuse(client, "it is about to end");
+    if (p && p->state.is_exiting()) return control_.refuse(client, "it is about to end");
     Asker asker{.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place,
                 .takes_over = ask.wish == Wish::detach && !ask.place.empty(), .has_pinned = p && p->balanced && !ask.by_balancer};
     if (ask.wish == Wish::away) {

@@ -287,7 +287,8 @@ private:
     Dispatcher dispatcher_{setup_, group_, tasks_, table_, policy_, role_, orders_, starts_};
     JobBalancing balancing_{setup_, loop_, link_, control_, stats_, tasks_, table_, policy_, session_, detacher_, outgoing_,
         evictions_, role_, orders_, dispatcher_, exposures_};
-    AutomaticSaves saves_{setup_, loop_, link_, group_, table_, report_, session_, std::bind_front(&Job::end_supervisors, this)};
+    AutomaticSaves saves_{setup_, loop_, link_, group_, table_, report_, session_, proc_queries_,
+        std::bind_front(&Job::end_supervisors, this)};
     JobFreezer freezer_{setup_, loop_, control_, group_, table_, injector_, report_, outgoing_, saves_,
         {.queue_standing_of = std::bind_front(&Dispatcher::standing_of, &dispatcher_),
          .end_supervisor = std::bind_front(&Job::end_supervisors, this)}};

@@ -45,6 +45,8 @@ void Job::on_message(const GroupMessage& message) {
         usage_.on_child_ended(*ended) || !group_.is_leader() ? void() : usage_.pass_on(*ended);
     else if (const auto* notice = std::get_if<SaveNotice>(&message.body))
         saves_.on_notice(*notice);
+    else if (const auto* obstacle = std::get_if<SaveObstacle>(&message.body))
+        saves_.on_obstacle(obstacle->reason);
     else if (std::holds_alternative<Notice>(message.body))
         detacher_.on_asked_to_end();
 }

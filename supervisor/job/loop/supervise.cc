@@ -40,11 +40,11 @@ constexpr char kBlamesNode = '!';
 struct Descriptors {
     UniqueFd go_read, go_write;      // to the supervisor: you may seize me
     UniqueFd word_read, word_write;  // from it: its pid, then "+" (go on) or a sentence
-    UniqueFd stats, trace, messages, tie, timeline;
+    UniqueFd stats, trace, messages, tie, timeline, save_claim;
 
-    std::array<int, 9> numbers() const {
+    std::array<int, 10> numbers() const {
         return {go_read.get(), go_write.get(), word_read.get(), word_write.get(), stats.get(), trace.get(), messages.get(),
-                tie.get(), timeline.get()};
+                tie.get(), timeline.get(), save_claim.get()};
     }
 };
 
@@ -223,7 +223,8 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
                    .founds_job = is_waited_for,
                    .is_trial = o.is_trial,
                    .is_only_for_save = o.is_only_for_save,
-                   .saves = o.saves};
+                   .saves = o.saves,
+                   .save_claim = std::move(d.save_claim)};
     setup.options() = o;
     Job job(std::move(setup), std::move(group), **loop, link);
     if (is_waited_for && write(d.word_write.get(), "+", 1) != 1) return;         // nobody waits for it any more
@@ -258,7 +259,7 @@ private:
 struct Start {
     const RunOptions& options;
     const TakeHold& hold;
-    std::array<int, 9> descriptors;      // as in Descriptors; the supervisor has its own under the same numbers
+    std::array<int, 10> descriptors;      // as in Descriptors; the supervisor has its own under the same numbers
     void* stack;
     sigset_t signals{};                  // that are blocked, but for the moment in which it is made
     HomePid starter{getpid()};
@@ -266,10 +267,10 @@ struct Start {
     static int supervisor(void* start) {
         auto& s = *static_cast<Start*>(start);
         auto own = [&](size_t i) { return UniqueFd(s.descriptors[i]); };
-        Descriptors d{own(0), own(1), own(2), own(3), own(4), own(5), own(6), own(7), own(8)};
+        Descriptors d{own(0), own(1), own(2), own(3), own(4), own(5), own(6), own(7), own(8), own(9)};
         d.go_write.reset();
         d.word_read.reset();
-        become_supervisor({&d.go_read, &d.word_write, &d.stats, &d.trace, &d.messages, &d.tie, &d.timeline});
+        become_supervisor({&d.go_read, &d.word_write, &d.stats, &d.trace, &d.messages, &d.tie, &d.timeline, &d.save_claim});
         sigprocmask(SIG_SETMASK, &s.signals, nullptr);      // all were, for who was in between: see make_supervisor
         supervise(s.options, {.is_named_by_user = true}, s.hold, {.is_listed = !s.options.more_nodes.empty()}, d, s.starter);
         await_own_outputs();
@@ -321,7 +322,8 @@ Status open_outputs(const RunOptions& o, Descriptors& d) {
     d.stats = std::move(*stats);
     d.trace = std::move(*trace);
     auto& given = o.balancing;
-    for (auto [fd, copy] : {std::pair(given.messages, &d.messages), {given.stats, &d.stats}, {given.trace, &d.trace}, {given.tie, &d.tie}})
+    for (auto [fd, copy] : {std::pair(given.messages, &d.messages), {given.stats, &d.stats}, {given.trace, &d.trace}, {given.tie, &d.tie},
+                            {o.save_claim, &d.save_claim}})
         if (fd >= 0) copy->reset(fcntl(fd, F_DUPFD_CLOEXEC, 3));
     return {};
 }

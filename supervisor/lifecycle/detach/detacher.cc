@@ -164,16 +164,19 @@ void Detacher::on_first_call(Process& p) {
 // By SIGTERM, SIGINT or SIGHUP. Nothing may be lost by that (F15): what is at home goes on untraced, what is away comes
 // home and does so, too. A repeated signal only reports how far that is.
 void Detacher::on_asked_to_end() {
-    if (!asked_to_end_) return end_at_home("asked to end", "");
+    if (!std::exchange(asked_to_end_, true)) return call_all_home("asked to end", "");
     uint64_t bytes = 0;
     for (auto& [pid, p] : table_.processes()) bytes += p->homecoming ? p->homecoming->bytes : p->coming_ahead ? p->coming_ahead->bytes : 0;
-    end_at_home("still waiting", fmt::format("; {:.1f} MiB have arrived", static_cast<double>(bytes) / (1 << 20)));
+    call_all_home("still waiting", fmt::format("; {:.1f} MiB have arrived", static_cast<double>(bytes) / (1 << 20)));
 }
 
-// Likewise when its node is to end.
-void Detacher::end_at_home(std::string_view why, std::string_view warning) {
+// Each process of the node that gets a stop signal reports it.
+void Detacher::leave_node(std::string_view why) {
+    if (!std::exchange(has_left_node_, true)) call_all_home(why, "");
+}
+
+void Detacher::call_all_home(std::string_view why, std::string_view warning) {
     auto away = table_.count_away();
-    asked_to_end_ = true;
     std::vector<HomePid> leaving;                  // they need not go all the way only to come back
     for (auto& [pid, p] : table_.processes())
         if (p->departure && (p->departure->state.phase() != MigrationPhase::freezing || !p->departure->expected_there)) leaving.push_back(pid);
@@ -181,7 +184,7 @@ void Detacher::end_at_home(std::string_view why, std::string_view warning) {
         if (auto p = table_.process(pid); p && p->departure) outgoing_.stay(*p, Cause::called_off);
     for (auto& [pid, p] : table_.processes()) p->state.call_off_return(false), p->state.want_home(Cause::asked);
     if (away) report_.say(fmt::format("{}: {} process{} home{}", why, away, away == 1 ? " comes" : "es come", warning));
-    else report_.write_stats();
+    else if (asked_to_end_) report_.write_stats();
 }
 
 // A journey can't be: whoever is at home goes on without us, or as soon as he is out of our code. Others may be away.
@@ -214,8 +217,10 @@ void Detacher::detach_at_home(Process& p) {
 
 void Detacher::join(MigrationRegistry& registry) {
     registry.add({.resume = [this](Process& p, Resumption how) {
-        if (how == Resumption::stayed_on_node && asked_to_end_ && !p.state.is_wanted_home())
+        if (how == Resumption::stayed_on_node && (asked_to_end_ || has_left_node_) && !p.state.is_wanted_home())
             report_.say(fmt::format("{} {}", p.program, p.why.text));
+        bool has_arrived = how == Resumption::started_on_node || how == Resumption::left_home || how == Resumption::moved_on;
+        if (has_arrived && has_left_node_ && p.state.is_remote()) p.state.want_home(Cause::asked);
     }});
 }
 

@@ -64,7 +64,8 @@ public:
     void let_debuggers_go_on();
     void on_first_call(Process&);
     void on_asked_to_end();
-    void end_at_home(std::string_view why, std::string_view warning);
+    // The node ends or expels its guests. The job goes on at home.
+    void leave_node(std::string_view why);
     void let_go_who_is_home();
     bool may_end() const;
     void detach_at_home(Process&);
@@ -73,10 +74,12 @@ public:
     Process& take_on(const HeldProcess&);
     Status take_back_residents(HomePid);
     bool is_asked_to_end() const { return asked_to_end_; }
+    bool has_left_node() const { return has_left_node_; }
     bool is_to_settle(HomePid pid) const { return to_settle_.contains(pid); }
     void cancel_settling(HomePid pid) { to_settle_.erase(pid); }
 
 private:
+    void call_all_home(std::string_view why, std::string_view warning);
     bool enter_call_again(HomeTid);
     bool name_next_tracer(Thread&);
     void let_go_for_debugger(HomePid, const Reason& reason);
@@ -102,7 +105,7 @@ private:
     Alarm taken_over_look_{loop_, [this] { look_for_taken_over(); }};
     std::chrono::milliseconds look_again_in_{1};
     std::vector<Debugger> debuggers_;
-    bool asked_to_end_ = false;
+    bool asked_to_end_ = false, has_left_node_ = false;
     bool privileged_ = may_trace_anybody();
 };
 

@@ -33,6 +33,7 @@ void ExecPlacement::watch_load() {
 bool ExecPlacement::starts_here(Process& p, bool was_away) {
     bool keeps_its_node = std::exchange(p.keeps_its_node, false);
     if (p.balanced) return was_away && !p.state.is_wanted_home() && (p.steering.locked || hooks_.keeps_guest(p));
+    if (detacher_.has_left_node()) return false;
     return keeps_its_node || p.steering.locked || choose_listed() == group_.id();
 }
 
@@ -75,6 +76,7 @@ void ExecPlacement::begin_arrived(Process& p, Purpose::Kind purpose) {
 }
 
 void ExecPlacement::start_here(Process& p) {
+    if (detacher_.has_left_node()) return begin_at_home(p);
     // The node may remember another process of this number. A total, if there is one, goes with the image.
     if (session_.is_up() && !p.remote_cpu.total()) link_.send(FrameType::used, 0, UsedFrame{p.pid, {}});
     if (p.balanced) p.state.set_goal(Goal::none);

@@ -183,7 +183,7 @@ void UsageWatch::tell_tripwires(Thread& t, const user_regs_struct& regs) {
         disarm_tripwires(p, t.tid);
     }
     if (!p.tripwires && (p.watch.for_usage || p.remote_cpu.must_be_added_at_home()))
-        p.tripwires = std::make_shared<Tripwires>();
+        p.tripwires = std::make_shared<Tripwires>(traits_.may_read_processes(p.pid, p.program));
     if (p.tripwires) p.tripwires->on_call_stop(t.tid, regs);
 }
 

@@ -19,11 +19,12 @@ enum class JobRequest : uint8_t {
     freeze,
     dump,
     end_saved,
+    name_file,  // It precedes end_saved. The place is the next piece of the file's path, in hex.
 };
 
 inline JobRequest job_request_in(const AskFrame& ask) {
     bool is_one =
-        ask.wish == Wish::list && ask.pid.value > 0 && ask.pid.value <= std::to_underlying(JobRequest::end_saved);
+        ask.wish == Wish::list && ask.pid.value > 0 && ask.pid.value <= std::to_underlying(JobRequest::name_file);
     return is_one ? static_cast<JobRequest>(ask.pid.value) : JobRequest::none;
 }
 

@@ -167,13 +167,19 @@ struct KillJob {
     OMX_FIELDS()
 };
 
-// Of a job with --save-to. The first two go to the leader, which answers a request to all.
-enum class SaveNotice : uint8_t { save_now, command_ends, saved, not_saved };
+// Of a job with --save-to. The first two go to the leader, and the others come from there.
+enum class SaveNotice : uint8_t { save_now, command_ends, saved, not_saved, check_guests };
+
+// To the leader: why the job could not be saved now.
+struct SaveObstacle {
+    std::string reason;
+    OMX_FIELDS(reason)
+};
 
 struct GroupMessage {
     using Body = std::variant<Notice, Answer, FindNode, NodeFound, Started, Handover, HandoverDone, MoveSettled,
                               ChildEnded, TaskEnded, ProcQuery, ProcAnswer, Stay, Line, ExposureWarning, KillJob,
-                              GuestNote, JobEvent, SaveNotice>;
+                              GuestNote, JobEvent, SaveNotice, SaveObstacle>;
     SupervisorId from = kLeader, to = kLeader;
     uint64_t question = 0;  // Not 0: the sender waits for an Answer.
     Body body;

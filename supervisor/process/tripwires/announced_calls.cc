@@ -17,7 +17,10 @@ void AnnouncedCalls::add(HomeTid tid, uint64_t stack) {
 void AnnouncedCalls::on_call_end(HomeTid tid, uint64_t nr, uint64_t stack, int64_t result) {
     // It is more than glibc needs on its way to the call, and less than the frame of a signal.
     constexpr uint64_t kMostDepth = 768;
-    auto is_here = [&](const Call& call) { return call.tid == tid && call.stack - stack < kMostDepth; };
+    constexpr uint64_t kRedZone = 128;  // The check of a static program runs below it.
+    auto is_here = [&](const Call& call) {
+        return call.tid == tid && call.stack + kRedZone - stack < kMostDepth + kRedZone;
+    };
     if (nr == SYS_rt_sigreturn) {
         if (result == -EINTR) std::erase_if(calls_, [&](auto& call) { return is_here(call) && call.is_interrupted; });
     } else if (begins_again(-result)) {

@@ -1,5 +1,7 @@
 #include "supervisor/process/tripwires/libc_patch.h"
 
+#include <sys/mman.h>
+
 #include <algorithm>
 
 #include "loader/image/image_check.h"
@@ -47,7 +49,73 @@ std::vector<uint64_t> find_functions(ProcessMemory& memory, uint64_t base) {
     return functions;
 }
 
+// The head of each entry in checks.S compares, skips and calls.
+uint64_t offset_of_check(std::string_view function) {
+    constexpr size_t kCallEnd = 14;
+    auto number = static_cast<size_t>(std::ranges::find(kFunctions, function) - kFunctions.begin());
+    auto call_end = number * OMX_TRIPWIRE_ENTRY_BYTES + kCallEnd;
+    return call_end + Reader(checks_code().subspan(call_end - sizeof(uint32_t))).get<uint32_t>();
+}
+
 }  // namespace
+
+std::optional<LibcPatch> LibcPatch::plan_static(TraceeMemory& memory, const std::vector<MapsEntry>& maps,
+                                                const Vdsos& vdsos) {
+    auto program = static_program_in(maps, memory);
+    if (program.empty()) return std::nullopt;
+    LibcPatch patch;
+    patch.libc_ranges_ = {{program.front().start, program.back().end}};
+    AddressGaps gaps;
+    for (const auto& mapping : maps) {
+        gaps.take(mapping.start, mapping.end);
+        if (!mapping.inode && (mapping.prot & PROT_EXEC) && has_checks_at(memory, mapping.end - kPage)) {
+            patch.page_ = mapping.end - kPage;
+            return patch;
+        }
+    }
+    // Its heap grows above it.
+    patch.page_ = gaps.highest(1 << 20, program.front().start, 2 * kPage).value_or(0);
+    auto sites = find_static_sites(memory, program, vdsos);
+    if (!patch.page_ || sites.empty() || sites.size() > kFunctions.size()) return std::nullopt;
+    patch.writes_.push_back({patch.page_, Bytes(checks_code().begin(), checks_code().end())});
+    for (size_t i = 0; i < sites.size(); i++)
+        if (!patch.plan_site(sites[i], i)) return std::nullopt;
+    return patch;
+}
+
+// In the middle of a function, the red zone below the stack pointer may be in use.
+bool LibcPatch::plan_site(const StaticSite& site, size_t entry_number) {
+    const uint64_t offset = entry_number * OMX_TRIPWIRE_ENTRY_BYTES, entry = page_ + offset;
+    Bytes code;
+    Writer out(code);
+    auto put = [&](std::initializer_list<uint8_t> bytes) { out.raw(bytes.begin(), bytes.size()); };
+    auto put_distance = [&](uint64_t target, size_t bytes_behind) {
+        out.put(static_cast<uint32_t>(target - (entry + code.size() + sizeof(uint32_t) + bytes_behind)));
+    };
+    put({0x48, 0x8d, 0x64, 0x24, 0x80});  // lea -128(%rsp), %rsp
+    put({0x83, 0x3d});                    // cmpl $0, OWNER
+    put_distance(page_ + OMX_TRIPWIRE_SWITCHES, 1);
+    put({0, 0x74, 0x05, 0xe8});  // je 1f; call CHECK
+    put_distance(page_ + offset_of_check(site.check), 0);
+    put({0x48, 0x8d, 0xa4, 0x24, 0x80, 0, 0, 0});  // 1: lea 128(%rsp), %rsp
+    Write change{site.at, {}};
+    if (site.vdso_target) {
+        put({0xff, 0x25, 0, 0, 0, 0});  // jmp *0(%rip)
+        out.put(site.vdso_target);
+        Writer(change.bytes).put(entry);
+    } else {
+        auto jump = encode_jump(site.at, entry);
+        if (!jump) return false;
+        out.raw(site.displaced.data(), site.displaced.size());
+        put({0xe9});
+        put_distance(site.at + site.displaced.size(), 0);
+        change.bytes = std::move(*jump);
+        change.bytes.resize(site.displaced.size(), std::byte{0xcc});
+    }
+    std::ranges::copy(code, &writes_.front().bytes[offset]);
+    writes_.push_back(std::move(change));
+    return true;
+}
 
 std::optional<LibcPatch> LibcPatch::plan(TraceeMemory& memory, const std::vector<MapsEntry>& maps) {
     LibcPatch patch;

@@ -2,7 +2,7 @@
 // nothing while their switches are zero.
 #pragma once
 #include "loader/procfs/maps.h"
-#include "supervisor/base/slow_io/tracee_memory.h"
+#include "supervisor/process/tripwires/static_sites.h"
 
 namespace omx {
 
@@ -10,6 +10,8 @@ class LibcPatch {
 public:
     // It gives nothing unless the process has one glibc, of 2.34 or later, all of whose functions can be patched.
     static std::optional<LibcPatch> plan(TraceeMemory&, const std::vector<MapsEntry>&);
+    // The same for a program that is linked statically. Its reads get no check.
+    static std::optional<LibcPatch> plan_static(TraceeMemory&, const std::vector<MapsEntry>&, const Vdsos&);
     static bool has_checks_at(ProcessMemory&, uint64_t page);
 
     [[nodiscard]] uint64_t page() const { return page_; }
@@ -31,6 +33,7 @@ private:
     bool find_applied(ProcessMemory&, const std::vector<uint64_t>& functions);
     bool plan_writes(ProcessMemory&, const std::vector<uint64_t>& functions);
     bool plan_fortified_read(ProcessMemory&, uint64_t libc, uint64_t read);
+    bool plan_site(const StaticSite&, size_t entry_number);
 
     uint64_t page_ = 0;
     std::vector<AddressRange> libc_ranges_;

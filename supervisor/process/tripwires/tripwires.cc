@@ -169,6 +169,7 @@ bool Tripwires::arm_if_due(DeputyThread& t, const user_regs_struct& regs, const 
     TraceeMemory memory(t.tid);
     auto maps = maps_of(t.tid);
     auto patch = LibcPatch::plan(memory, maps);
+    if (!patch && !may_read_processes_) patch = LibcPatch::plan_static(memory, maps, vdsos_of(t.tid));
     if (!patch || has_foreign_sites(t.tid, *patch) || tracee::intercepts_own_calls(t.tid) ||
         !may_have_tripwires(*t.process, table) || would_miss_patch(t.tid, regs, *patch, maps))
         return true;

@@ -15,6 +15,8 @@ struct MapsEntry;
 
 class Tripwires {
 public:
+    explicit Tripwires(bool may_read_processes = true) : may_read_processes_(may_read_processes) {}
+
     [[nodiscard]] bool is_armed() const { return page_ != 0; }
     [[nodiscard]] bool has_check_at(uint64_t address) const;
     // Whether this thread may run without stopping at its calls.
@@ -36,6 +38,7 @@ private:
     [[nodiscard]] bool has_foreign_sites(HomeTid, const LibcPatch&) const;
     void switch_on(const DeputyProcess&, HomeTid through, uint64_t page);
 
+    bool may_read_processes_;
     uint64_t page_ = 0;
     AnnouncedCalls announced_;
     std::map<HomeTid, user_regs_struct> in_call_;  // At the entry.

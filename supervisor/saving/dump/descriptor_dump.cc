@@ -37,12 +37,7 @@ struct HeldFile {
     [[nodiscard]] FileId id() const { return {facts.st_dev, facts.st_ino}; }
     [[nodiscard]] bool reads() const { return (saved.flags & O_ACCMODE) != O_WRONLY; }
     [[nodiscard]] bool writes() const { return (saved.flags & O_ACCMODE) != O_RDONLY; }
-    [[nodiscard]] bool is_terminal() const {
-        auto kind = major(facts.st_rdev), unit = minor(facts.st_rdev);
-        // isatty fails after a hang-up.
-        return S_ISCHR(facts.st_mode) &&
-               ((kind >= 136 && kind <= 143) || (kind == 4 && unit < 64) || (kind == 5 && unit < 2));
-    }
+    [[nodiscard]] bool is_terminal() const { return omx::is_terminal(facts); }
     [[nodiscard]] bool has_hung_up() const {
         pollfd other_end{copy.get(), 0, 0};
         return !leads_out.empty() && poll(&other_end, 1, 0) > 0;
@@ -135,9 +130,8 @@ private:
         if (type == S_IFIFO) return pipe(file);
         if (type == S_IFSOCK) return socket(file);
         if (type == S_IFREG) return regular_file(file);
-        for (const char* harmless : {"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"})
-            if (file.link == harmless) return add(SavedPath{RawText(file.link)});
-        return fail(fmt::format("a device ({})", printable(file.link)));
+        OMX_TRY(check_device(file.link));
+        return add(SavedPath{RawText(file.link)});
     }
 
     [[nodiscard]] bool is_member(pid_t pid) const {
@@ -186,6 +180,8 @@ private:
         if (other)
             return file.leads_out = fmt::format("a deleted file that process {} outside the job has too", other->value),
                    0;
+        if (!is_unnamed && !file.writes() && is_name_service_cache(file.link))
+            return contents_.add_whole_library(file.copy.get(), file.link);
         auto object = is_unnamed            ? contents_.add_unnamed_file(file.copy.get(), file.link)
                       : file.has_its_name() ? contents_.add_data_file(file.copy.get(), file.link, file.writes())
                                             : fail("which cannot be found by that name");
@@ -230,6 +226,10 @@ private:
             return listener ? Result<uint32_t>(add(std::move(*listener))) : std::unexpected(listener.error());
         }
         if (!facts->is_connected) return fail_for_now("a socket that is not connected");
+        if (leads_to_name_service(*facts)) {
+            facts->peer = 0;
+            facts->shutdown = 3;
+        }
         FileId peer{file.facts.st_dev, facts->peer};
         if (facts->peer ? !by_inode_.contains(peer)
                         : (!facts->shutdown && facts->type != SOCK_DGRAM) || is_output_of_root(file))

@@ -59,6 +59,10 @@ Status store_window(HomeTid tid, AddressRange range, uint64_t offset, PageRuns& 
 
 }  // namespace
 
+bool is_name_service_cache(std::string_view path) {
+    return lies_below(path, {"/var/lib/sss/mc/", "/var/cache/nscd/", "/var/db/nscd/", "/var/lib/nscd/", "/run/nscd/"});
+}
+
 // It reads through an open file of its own, which shares neither the job's offset nor its locks.
 Result<uint32_t> FileContents::add(Use use, int fd, SavedObject object) {
     struct stat facts{};
@@ -101,6 +105,7 @@ Result<uint32_t> FileContents::add_mapped_file(int fd, const MapsEntry& mapping,
     fstat(fd, &facts);
     auto bytes = static_cast<uint64_t>(facts.st_size);
     bool is_output = mapping.shared && !(mapping.traits & trait::never_written);
+    if (!is_output && is_name_service_cache(mapping.path)) return add_whole_library(fd, mapping.path);
     bool is_installed = lies_below(mapping.path, {"/usr/", "/lib", "/etc/", "/opt/", "/var/cache/"});
     bool is_copied =
         is_code || (is_installed && bytes <= kInstalledFileBytes) || (!mapping.shared && bytes <= kSmallFileBytes);
@@ -109,6 +114,12 @@ Result<uint32_t> FileContents::add_mapped_file(int fd, const MapsEntry& mapping,
     auto index = add(Use::library, fd, SavedLibrary{.path = RawText(mapping.path)});
     if (auto* ranges = index ? &sources_[*index].ranges : nullptr)
         *ranges = united(*ranges, {{mapping.offset, mapping.offset + (mapping.end - mapping.start)}});
+    return index;
+}
+
+Result<uint32_t> FileContents::add_whole_library(int fd, const std::string& path) {
+    auto index = add(Use::library, fd, SavedLibrary{.path = RawText(path)});
+    if (index) sources_[*index].ranges = {{0, std::get<SavedLibrary>(objects_[*index]).bytes}};
     return index;
 }
 
@@ -182,6 +193,16 @@ Status FileContents::write(SaveWriter& writer, TransferMeter& meter) {
         }
     }
     return {};
+}
+
+std::vector<SharedOutput> FileContents::shared_outputs(const OutsideHolders& outside) const {
+    std::vector<SharedOutput> shared;
+    for (const auto& [index, source] : sources_) {
+        const auto* data = std::get_if<SavedDataFile>(&objects_[index]);
+        auto writers = data && data->is_output ? outside.writers_of(data->path.text()) : Writers::none;
+        if (writers != Writers::none) shared.push_back({index, writers == Writers::ancestors});
+    }
+    return shared;
 }
 
 Status FileContents::sync_outputs() const {

@@ -6,12 +6,16 @@
 #include "loader/os/address_ranges.h"
 #include "loader/procfs/mapped_file_id.h"
 #include "loader/procfs/maps.h"
+#include "supervisor/saving/dump/outside_holders.h"
 #include "supervisor/saving/file/save_writer.h"
 
 namespace omx {
 
 // A JVM keeps writing counters to this file, and other JVMs delete it when it has ended. So it is saved as memory.
 inline bool is_monitoring_file(std::string_view path) { return path.starts_with("/tmp/hsperfdata_"); }
+
+// Of sssd or nscd. Each boot may renew it, and a client notices by itself that its copy is out of date.
+bool is_name_service_cache(std::string_view path);
 
 class FileContents {
 public:
@@ -23,12 +27,14 @@ public:
     Result<uint32_t> add_unnamed_file(int fd, const std::string& link);
     // A mapped file that has a name. It becomes a data file unless an update may replace it.
     Result<uint32_t> add_mapped_file(int fd, const MapsEntry&, bool is_code);
+    Result<uint32_t> add_whole_library(int fd, const std::string& path);
     // Empty if the job has no descriptor for it.
     [[nodiscard]] std::optional<uint32_t> find_unnamed_file(const MapsEntry&) const;
     uint32_t add_shared_memory(HomeTid, const MapsEntry&, const Ranges& holes);
 
     // The job must still be frozen.
     Status write(SaveWriter&, TransferMeter&);
+    [[nodiscard]] std::vector<SharedOutput> shared_outputs(const OutsideHolders&) const;
     // Otherwise a power failure could leave an output shorter than the save says.
     [[nodiscard]] Status sync_outputs() const;
     // A restore cannot check the files that the job has closed. These lie where it works or has an output.

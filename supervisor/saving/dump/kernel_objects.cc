@@ -9,6 +9,7 @@
 #include <sys/eventfd.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
+#include <sys/sysmacros.h>
 #include <sys/timerfd.h>
 #include <sys/uio.h>
 #include <sys/un.h>
@@ -111,11 +112,26 @@ bool is_at_its_end(int reader) {
 
 Result<UnixSocket> inspect_socket(int fd, uint64_t inode) {
     if (socket_option<int>(fd, SO_DOMAIN) != AF_UNIX) return fail("a network socket");
+    return inspect_unix_socket(inode);
+}
+
+bool leads_to_name_service(const UnixSocket& socket) {
+    auto peer = socket.peer ? inspect_unix_socket(socket.peer).value_or(UnixSocket()) : UnixSocket();
+    return peer.name == "/var/lib/sss/pipes/nss";
+}
+
+Result<UnixSocket> inspect_unix_socket(uint64_t inode) {
     struct {
         nlmsghdr head;
         unix_diag_req body;
     } request{{sizeof request, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST, 0, 0},
-              {AF_UNIX, 0, 0, ~0U, static_cast<uint32_t>(inode), UDIAG_SHOW_PEER | UDIAG_SHOW_RQLEN, {~0U, ~0U}}};
+              {AF_UNIX,
+               0,
+               0,
+               ~0U,
+               static_cast<uint32_t>(inode),
+               UDIAG_SHOW_NAME | UDIAG_SHOW_PEER | UDIAG_SHOW_RQLEN,
+               {~0U, ~0U}}};
     UniqueFd kernel(socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
     if (!kernel) return fail_errno("a Unix socket that cannot be inspected");
     Bytes answer(4096);
@@ -130,6 +146,11 @@ Result<UnixSocket> inspect_socket(int fd, uint64_t inode) {
         auto attribute = in.get<rtattr>();
         Reader value(in.raw(RTA_ALIGN(attribute.rta_len) - sizeof attribute));
         if (attribute.rta_type == UNIX_DIAG_PEER) socket.is_connected = true, socket.peer = value.get<uint32_t>();
+        while (attribute.rta_type == UNIX_DIAG_NAME && value.left() > 0) {
+            auto letter = value.get<char>();
+            if (!letter) break;
+            socket.name += letter;
+        }
         if (attribute.rta_type == UNIX_DIAG_SHUTDOWN) socket.shutdown = value.get<uint8_t>();
         if (attribute.rta_type == UNIX_DIAG_RQLEN)
             socket.waiting = value.get<uint32_t>(), socket.backlog = value.get<int32_t>();
@@ -166,13 +187,31 @@ Result<SavedListener> read_listener(int fd, const UnixSocket& socket) {
     return SavedListener{socket.type, socket.backlog, RawText(name)};
 }
 
+Status check_anonymous_inode(const std::string& link) {
+    for (const char* kind : {"eventfd", "timerfd", "signalfd", "eventpoll", "pidfd"})
+        if (link == fmt::format("anon_inode:[{}]", kind)) return {};
+    return fail(fmt::format("of a kind that cannot be saved ({})", printable(link)));
+}
+
+Status check_device(const std::string& link) {
+    for (const char* harmless : {"/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"})
+        if (link == harmless) return {};
+    return fail(fmt::format("a device ({})", printable(link)));
+}
+
+bool is_terminal(const struct stat& facts) {
+    auto kind = major(facts.st_rdev), unit = minor(facts.st_rdev);
+    return S_ISCHR(facts.st_mode) &&
+           ((kind >= 136 && kind <= 143) || (kind == 4 && unit < 64) || (kind == 5 && unit < 2));
+}
+
 Result<SavedObject> read_anonymous_inode(int fd, const std::string& link, const std::string& info) {
+    OMX_TRY(check_anonymous_inode(link));
     if (link == kEventFdLink) return read_counter(fd, info);
     if (link == "anon_inode:[timerfd]") return read_timer(info);
     if (link == "anon_inode:[signalfd]") return SavedSignalFd{number_in(info, "sigmask", 16)};
     if (link == "anon_inode:[eventpoll]") return SavedEpoll();
-    if (link == "anon_inode:[pidfd]") return SavedPidFd{static_cast<pid_t>(number_in(info, "NSpid"))};
-    return fail(fmt::format("of a kind that cannot be saved ({})", printable(link)));
+    return SavedPidFd{static_cast<pid_t>(number_in(info, "NSpid"))};
 }
 
 std::vector<SavedLock> locks_in(const std::string& info) {

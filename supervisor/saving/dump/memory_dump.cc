@@ -18,12 +18,12 @@
 #include "loader/vdso/our_vdso.h"
 #include "loader/vdso/vdso_detours.h"
 #include "supervisor/saving/dump/process_census.h"
+#include "supervisor/saving/freeze/freeze_requests.h"
 
 namespace omx {
 namespace {
 
 std::string why_not_saved(const MapsEntry& mapping, bool includes_secrets) {
-    constexpr std::string_view kRemedy = ", so it may hold secrets; --save-secrets writes them to the file";
     const auto& path = mapping.path;
     if (mapping.traits & trait::sealed) return "is sealed";
     if (path.starts_with("/SYSV")) return "is System V shared memory";
@@ -31,10 +31,10 @@ std::string why_not_saved(const MapsEntry& mapping, bool includes_secrets) {
                                    path != "[heap]" && path != "[stack]"))
         return "belongs to the kernel";
     if (includes_secrets) return "";
-    if (mapping.traits & trait::locked) return fmt::format("is locked{}", kRemedy);
+    if (mapping.traits & trait::locked) return fmt::format("is locked{}", kSecrets);
     // The C library marks the state of getrandom in both ways, and a restored process does not use that.
     bool is_hidden = (mapping.traits & trait::dont_dump) && !(mapping.traits & trait::wipe_on_fork);
-    return is_hidden && path.empty() ? fmt::format("is non-dumpable{}", kRemedy) : "";
+    return is_hidden && path.empty() ? fmt::format("is non-dumpable{}", kSecrets) : "";
 }
 
 // A file may have been mapped under a temporary name, as sem_open does. Only its directory and the job's other
@@ -52,7 +52,17 @@ std::string other_name_of(const MapsEntry& mapping, OutsideHolders& outside) {
     return mapping.path;
 }
 
+std::unexpected<Error> refusal_of(const MapsEntry& mapping, std::string_view why) {
+    return fail(fmt::format("its memory at {:x}-{:x} ({}) {}", mapping.start, mapping.end,
+                            mapping.path.empty() ? "anonymous" : printable(mapping.path), why));
+}
+
 }  // namespace
+
+Status check_mapping(const MapsEntry& mapping, bool includes_secrets) {
+    auto why = why_not_saved(mapping, includes_secrets);
+    return why.empty() ? Status() : refusal_of(mapping, why);
+}
 
 void MemoryDump::add_region(Region region, RegionKind kind, std::optional<uint32_t> object, bool is_read_whole) {
     region.kind = kind;
@@ -124,15 +134,11 @@ Result<MemoryDump> MemoryDump::plan(SavedProcess& process, const Ranges& holes, 
             dump.image_.regions.push_back({mapping.start, mapping.end, PROT_READ | PROT_EXEC});
         }
         if (mapping.is_kernels_data() || mapping.is_vdso()) continue;
-        auto why = why_not_saved(mapping, includes_secrets);
         for (auto [start, end] : without({{mapping.start, mapping.end}}, {vdsos.ours})) {
             Region region{start, end, mapping.prot, {}, -1, mapping.offset, mapping.traits & trait::all};
-            auto added =
-                why.empty() ? dump.add(mapping, region, tid, code.contains(mapping.id()), files, outside) : fail(why);
-            if (!added)
-                return fail(fmt::format("its memory at {:x}-{:x} ({}) {}", start, end,
-                                        mapping.path.empty() ? "anonymous" : printable(mapping.path),
-                                        added.error().what));
+            OMX_TRY(check_mapping(mapping, includes_secrets));
+            if (auto added = dump.add(mapping, region, tid, code.contains(mapping.id()), files, outside); !added)
+                return refusal_of(mapping, added.error().what);
         }
     }
     std::ranges::sort(dump.image_.regions, {}, &Region::start);

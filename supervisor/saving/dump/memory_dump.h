@@ -6,6 +6,9 @@
 
 namespace omx {
 
+// Fails if no mapping of that kind is saved.
+Status check_mapping(const MapsEntry&, bool includes_secrets);
+
 class MemoryDump {
 public:
     // Completes the process's image with its regions. The error says what cannot be saved.

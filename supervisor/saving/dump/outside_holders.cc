@@ -1,9 +1,8 @@
 #include "supervisor/saving/dump/outside_holders.h"
 
 #include <linux/kcmp.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
-
-#include <set>
 
 #include "loader/dump/held_files.h"
 #include "loader/os/mount_kinds.h"
@@ -19,6 +18,9 @@ OutsideHolders::OutsideHolders(const std::vector<SavedProcess>& members) {
         for (const auto& each : maps_of(HomeTid(process.home_pid)))
             if (each.shared && !each.path.ends_with(" (deleted)")) names_[each.id()] = each.path;
     }
+    HomePid ancestor(members.front().home_pid);
+    while (ancestor.value && ancestors_.insert(ancestor).second)
+        ancestor = HomePid(static_cast<pid_t>(TaskStatus(ancestor).number("PPid").value_or(0)));
     for (auto pid : all_processes()) {
         if (inside.contains(pid.value) || TaskStatus(pid).name().starts_with("omxsup")) continue;
         processes_.push_back(pid);
@@ -41,6 +43,18 @@ std::optional<HomePid> OutsideHolders::sharer_of(const std::string& link, int fd
         if (auto [pid, number] = each->second; syscall(SYS_kcmp, getpid(), pid.value, KCMP_FILE, fd, number) == 0)
             return pid;
     return std::nullopt;
+}
+
+// The mode of a descriptor's link shows how it is open.
+Writers OutsideHolders::writers_of(const std::string& path) const {
+    auto writers = Writers::none;
+    for (auto [each, end] = descriptors_.equal_range(path); each != end; ++each) {
+        auto [pid, number] = each->second;
+        struct stat link{};
+        if (lstat(fmt::format("/proc/{}/fd/{}", pid.value, number).c_str(), &link) == 0 && (link.st_mode & S_IWUSR))
+            writers = std::max(writers, ancestors_.contains(pid) ? Writers::ancestors : Writers::others);
+    }
+    return writers;
 }
 
 std::optional<std::string> OutsideHolders::name_within_job(const MapsEntry& mapping) const {

@@ -21,12 +21,6 @@ HomePid pid_field(const TaskStatus& status, std::string_view field) {
     return HomePid(static_cast<pid_t>(status.number(field).value_or(0)));
 }
 
-bool is_in_restored_job(HomePid pid) {
-    for (TaskStatus status(pid); status.ids().size() == 2; status = TaskStatus(pid_field(status, "PPid")))
-        if (status.ids().back() == 1) return status.name() == kRestoredInitName;
-    return false;
-}
-
 bool is_same_place(const std::string& one, const std::string& other) {
     struct stat first{}, second{};
     return stat(one.c_str(), &first) == 0 && stat(other.c_str(), &second) == 0 && first.st_dev == second.st_dev &&
@@ -45,7 +39,7 @@ Status check_surroundings(HomeTid tid, HomePid pid, HomePid first) {
         if (!shares(what, pid.value, tid.value) || shares(what, pid.value, parent))
             return fail("it shares its descriptors or its directory in an unusual way");
     if (tid.value != pid.value) return {};
-    HomeTid self(getpid()), model(is_in_restored_job(first) ? first.value : self.value);
+    HomeTid self(getpid()), model(restored_init_of(first).value ? first.value : self.value);
     for (std::string_view kind : {"user", "mnt", "pid", "pid_for_children", "time", "time_for_children"})
         if (namespace_of(tid, kind) != namespace_of(model, kind.substr(0, kind.find('_'))))
             return fail(
@@ -57,6 +51,14 @@ Status check_surroundings(HomeTid tid, HomePid pid, HomePid first) {
 }
 
 }  // namespace
+
+HomePid restored_init_of(HomePid pid) {
+    for (TaskStatus status(pid); status.ids().size() == 2; status = TaskStatus(pid)) {
+        if (status.ids().back() == 1) return status.name() == kRestoredInitName ? pid : HomePid();
+        pid = pid_field(status, "PPid");
+    }
+    return {};
+}
 
 std::string_view field_in(std::string_view text, std::string_view field) {
     auto label = fmt::format("\n{}:", field);

@@ -26,6 +26,9 @@ std::vector<TreeMember> find_tree(const std::vector<HomePid>& seeds, const std::
 // namespaces or a table of its own that a restore would not give it. `first` is the job's first process.
 Status describe_process(SavedProcess&, HomePid first);
 
+// 0 if the process is in no restored job.
+HomePid restored_init_of(HomePid);
+
 // "process 12 (make): TEXT"
 std::unexpected<Error> refusal_about(pid_t home_pid, std::string_view text);
 // The words behind `field:` in a file of /proc.

@@ -48,10 +48,21 @@ Result<SaveReader> SaveReader::read(UniqueFd file) {
     OMX_TRY(read_fully(file.get(), bytes, header->manifest_at));
     if (checksum_of(bytes) != header->manifest_checksum)
         return fail("it is damaged: its manifest has a wrong checksum");
-    auto job = SavedJob::decode(View(bytes).first(header->manifest_bytes));
+    auto job = SavedJob::decode(View(bytes).first(header->manifest_bytes), header->version);
     if (!job) return fail("it is damaged: " + job.error().what);
     if (job->digests.size() > header->file_bytes / kPage) return fail("it is damaged: it lacks pages");
     return SaveReader(std::move(file), *header, std::move(*job));
+}
+
+void SaveReader::mark(JobFate fate) const {
+    struct stat facts{};
+    if (header_.version == 1 || header_.fate == fate || fstat(fd(), &facts) < 0 || !(facts.st_mode & S_IWUSR)) return;
+    UniqueFd file(::open(fmt::format("/proc/self/fd/{}", fd()).c_str(), O_WRONLY | O_CLOEXEC | O_DSYNC));
+    std::ignore = pwrite(file.get(), &fate, sizeof fate, SaveHeader::kFateAt);
+}
+
+void mark_save(const std::string& path, const std::string& job_id, JobFate fate) {
+    if (auto reader = SaveReader::open(path); reader && reader->job().id == job_id) reader->mark(fate);
 }
 
 uint64_t SaveReader::page_bytes() const {

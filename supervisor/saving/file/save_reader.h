@@ -17,6 +17,7 @@ public:
     static Result<SaveReader> read(UniqueFd);
 
     [[nodiscard]] const SavedJob& job() const { return job_; }
+    SavedJob& job() { return job_; }
     [[nodiscard]] const SaveHeader& header() const { return header_; }
     [[nodiscard]] int fd() const { return file_.get(); }
     [[nodiscard]] uint64_t page_bytes() const;
@@ -24,6 +25,8 @@ public:
     Status read_pages(const PageRuns&, TransferMeter&, const Sink&);
     // Checks the pages that have not been read.
     Status check_rest(TransferMeter&);
+    // Writes it to the file, unless that is read-only or of version 1.
+    void mark(JobFate) const;
 
 private:
     SaveReader(UniqueFd file, const SaveHeader& header, SavedJob job)
@@ -37,6 +40,8 @@ private:
 
 // Opens without waiting for a FIFO, and takes an flock of that kind. It fails if another command has the file.
 Result<UniqueFd> open_save_file(const std::string& path, int access);
+// Does nothing unless the file has a save of that job.
+void mark_save(const std::string& path, const std::string& job_id, JobFate);
 // Adds a page to the runs, behind all others.
 void append_page(PageRuns&, uint64_t at, uint32_t slot);
 

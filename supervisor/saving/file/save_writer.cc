@@ -7,24 +7,16 @@
 #include <filesystem>
 
 #include "loader/image/image_check.h"
-#include "protocol/security/hex.h"
 #include "supervisor/saving/file/file_digests.h"
+#include "supervisor/saving/file/save_claim.h"
 
 namespace omx {
-namespace {
-
-// A symbolic link stays, and the file that it leads to is replaced.
-std::filesystem::path resolved(const std::string& path) {
-    std::error_code error;
-    auto real = std::filesystem::weakly_canonical(std::filesystem::absolute(path, error), error);
-    return error ? std::filesystem::path(path) : real;
-}
-
-}  // namespace
 
 Status check_save_target(const std::string& path) {
-    auto real = resolved(path);
+    auto real = real_path_of(path);
     struct stat facts{};
+    if (std::error_code error; std::filesystem::is_directory(real, error))
+        return fail("it is a directory; give the name of a file");
     if (path.empty() || path.ends_with('/')) return fail("it is not the name of a file");
     if (access(real.parent_path().c_str(), W_OK | X_OK) < 0) return fail_errno("its directory");
     if (stat(real.c_str(), &facts) < 0) return errno == ENOENT ? Status() : fail(std::strerror(errno));
@@ -42,7 +34,7 @@ Status check_save_target(const std::string& path) {
 }
 
 Result<std::unique_ptr<SaveWriter>> SaveWriter::open(const std::string& path, const std::string& updated_job) {
-    auto writer = std::make_unique<SaveWriter>(resolved(path));
+    auto writer = std::make_unique<SaveWriter>(real_path_of(path));
     if (auto usable = check_save_target(path); !usable) return writer->failure(usable.error().what);
     auto file = updated_job.empty() ? fail("") : open_save_file(writer->path_, O_RDWR);
     struct stat facts{};
@@ -148,13 +140,13 @@ Status SaveWriter::put_in_place() {
     return !entries || fsync(entries.get()) == 0 || errno == EINVAL ? Status() : failure(std::strerror(errno));
 }
 
-Status SaveWriter::commit(SavedJob& job) {
+Status SaveWriter::commit(SavedJob& job, JobFate fate) {
     job.digests = digests_;
-    auto manifest = to_bytes(job);
+    auto manifest = job.encode();
     // Nobody must find out only after a reboot that the file cannot be read.
-    if (auto sound = SavedJob::decode(manifest); !sound) return std::unexpected(sound.error());
+    if (auto sound = SavedJob::decode(manifest, SaveHeader::kVersion); !sound) return std::unexpected(sound.error());
     if (manifest.size() > SaveHeader::kMostManifestBytes) return failure("the job's memory has too many pieces");
-    SaveHeader header{.is_being_updated = earlier_.has_value(), .manifest_bytes = manifest.size()};
+    SaveHeader header{.is_being_updated = earlier_.has_value(), .manifest_bytes = manifest.size(), .fate = fate};
     manifest.resize(whole_pages(manifest.size()));
     header.manifest_at = take_slots(manifest.size() / kPage) * kPage;
     header.manifest_checksum = checksum_of(manifest);

@@ -24,7 +24,7 @@ public:
     // Whole pages, above all that the runs have.
     Status add(PageRuns&, uint64_t at, View pages, Zeroes);
     // Fills in the job's digests. The file is on the disk afterwards.
-    Status commit(SavedJob&);
+    Status commit(SavedJob&, JobFate = JobFate::ran_on);
 
     // Null unless this is an update.
     [[nodiscard]] const SavedJob* earlier() const { return earlier_ ? &earlier_->job() : nullptr; }

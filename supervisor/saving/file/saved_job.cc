@@ -59,9 +59,20 @@ Status check_process(const SavedProcess& process, const SavedJob& job, std::set<
 
 }  // namespace
 
-Result<SavedJob> SavedJob::decode(View bytes) {
-    auto job = from_bytes<SavedJob>(bytes);
-    if (!job || job->processes.empty()) return fail("its manifest is malformed");
+Bytes SavedJob::encode() const {
+    auto bytes = to_bytes(*this);
+    Writer out(bytes);
+    codec::put(out, notes);
+    return bytes;
+}
+
+Result<SavedJob> SavedJob::decode(View bytes, uint32_t version) {
+    Result<SavedJob> job;
+    Reader in(bytes);
+    codec::get(in, *job);
+    if (version > 1) codec::get(in, job->notes);
+    if (!in.finished() || job->processes.empty() || job->machine.realtime_ns < 0 || job->notes.past.began_ns < 0)
+        return fail("its manifest is malformed");
     const auto& first = job->processes.front();
     if (job->root && (job->root != first.pid || first.is_zombie)) return fail("it lacks its first process");
     if (!std::ranges::all_of(job->objects, [&](auto& each) { return is_sound(each, *job); }) ||
@@ -71,7 +82,7 @@ Result<SavedJob> SavedJob::decode(View bytes) {
     for (const auto& process : job->processes)
         if (auto sound = check_process(process, *job, ids); !sound)
             return fail(fmt::format("process {}: {}", process.pid, sound.error().what));
-    return std::move(*job);
+    return job;
 }
 
 SavedMachine describe_machine(int64_t monotonic_ahead_ns, int64_t boottime_ahead_ns) {
@@ -102,6 +113,14 @@ std::array<int64_t, 2> clock_offsets_of(const std::string& process) {
     for (auto& offset : offsets)
         if (int64_t seconds = 0; words >> clock >> seconds >> offset) offset += seconds * 1'000'000'000;
     return offsets;
+}
+
+std::string time_of_save(const SavedJob& job) {
+    time_t seconds = job.machine.realtime_ns / 1'000'000'000;
+    tm local{};
+    std::array<char, 64> when{};
+    if (localtime_r(&seconds, &local)) strftime(when.data(), when.size(), "%F %T", &local);
+    return when.data();
 }
 
 uint64_t bytes_in(const PageRuns& runs) {

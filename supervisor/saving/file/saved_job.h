@@ -7,7 +7,7 @@
 
 #include "loader/image/image.h"
 #include "protocol/base/unique_fd.h"
-#include "supervisor/saving/file/saved_files.h"
+#include "supervisor/saving/file/saved_notes.h"
 
 namespace omx {
 
@@ -93,8 +93,11 @@ struct SavedJob {
     OMX_FIELDS(id, name, command, root, outer_session, foreground, terminal_modes, terminal_keys, options, machine,
                objects, files, processes, digests)
 
+    SavedNotes notes;  // They follow the fields since version 2.
+
+    [[nodiscard]] Bytes encode() const;
     // Checks every index and size, so that its users need not.
-    static Result<SavedJob> decode(View);
+    static Result<SavedJob> decode(View, uint32_t version);
 };
 
 // This machine now, with the clocks of a job whose time namespace is so far ahead.
@@ -102,5 +105,7 @@ SavedMachine describe_machine(int64_t monotonic_ahead_ns = 0, int64_t boottime_a
 // Of the time namespace of /proc/PROCESS, in nanoseconds: for CLOCK_MONOTONIC and for CLOCK_BOOTTIME.
 std::array<int64_t, 2> clock_offsets_of(const std::string& process);
 uint64_t bytes_in(const PageRuns&);
+// In local time.
+std::string time_of_save(const SavedJob&);
 
 }  // namespace omx

@@ -5,6 +5,7 @@
 #include <csignal>
 
 #include "protocol/base/stderr.h"
+#include "supervisor/base/os/terminal.h"
 
 namespace omx {
 
@@ -37,7 +38,7 @@ Status TransferMeter::add(uint64_t bytes) {
     auto now = std::chrono::steady_clock::now();
     if (now < shown_ + kEvery) return {};
     shown_ = now;
-    has_line_ = isatty(STDERR_FILENO);
+    has_line_ = may_show_ && owns_terminal();
     if (has_line_) print_to_stderr("\r\033[K{}", progress_.line(stage_, now, columns_of(STDERR_FILENO)));
     return {};
 }

@@ -6,7 +6,8 @@ namespace omx {
 
 class TransferMeter {
 public:
-    TransferMeter() = default;
+    // In a pid namespace nothing shows whether the command is in the background, so there it has to be told.
+    explicit TransferMeter(bool may_show = true) : may_show_(may_show) {}
     ~TransferMeter() { clear(); }
     TransferMeter(const TransferMeter&) = delete;
     TransferMeter& operator=(const TransferMeter&) = delete;
@@ -24,7 +25,7 @@ private:
     MovedFrame stage_;
     Progress progress_{0};
     Progress::Time shown_;
-    bool has_line_ = false;
+    bool may_show_, has_line_ = false;
 };
 
 }  // namespace omx

@@ -7,17 +7,14 @@
 #include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/masks.h"
-#include "protocol/security/hex.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/os/home_clocks.h"
-#include "supervisor/base/os/self_spawn.h"
 #include "supervisor/links/group/supervisor_group.h"
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/process/records/dispositions.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
-#include "supervisor/saving/freeze/freeze_requests.h"
 
 namespace omx {
 namespace {
@@ -37,7 +34,8 @@ bool has_broken_output(HomePid pid) {
 }  // namespace
 
 AutomaticSaves::AutomaticSaves(JobSetup& setup, Loop& loop, Link& link, SupervisorGroup& group, ProcessTable& table,
-                               JobReport& report, NodeSession& session, std::function<void()> end_supervisor)
+                               JobReport& report, NodeSession& session, ProcQueries& queries,
+                               std::function<void()> end_supervisor)
     : setup_(setup),
       loop_(loop),
       link_(link),
@@ -46,16 +44,31 @@ AutomaticSaves::AutomaticSaves(JobSetup& setup, Loop& loop, Link& link, Supervis
       report_(report),
       session_(session),
       end_supervisor_(std::move(end_supervisor)),
-      timer_(loop, [this] { start_saver(); }) {
+      timer_(loop, [this] { start_saver(); }),
+      checks_(setup, loop, group, table, report, queries) {
     if (setup.founds_job && setup.saves.every_s) timer_.ring_in(std::chrono::seconds(setup.saves.every_s));
 }
 
 AutomaticSaves::~AutomaticSaves() {
+    release_file_at_end();
     if (saver_) loop_.unwatch_readable(saver_.get());
     on_frozen();
     if (setup_.founds_job && is_on() && !setup_.saves.has_file && KnownProcess::of(setup_.command))
         report_.say(fmt::format("the job will not be saved to {}, because its command runs untraced",
                                 printable(setup_.saves.file)));
+}
+
+void AutomaticSaves::release_file_at_end() {
+    if (setup_.saves.file.empty() || why_over().empty()) return;
+    checks_.stop();
+    const auto& tally = report_.tally();
+    if (!tally.wait_status() || !setup_.founds_job || std::exchange(has_released_file_, true)) return;
+    auto claim = std::move(setup_.save_claim);
+    // A signal may have ended a worker, and the command with it.
+    bool is_cut_short = is_command_ending_ || tally.is_cancelled() || tally.is_killed() || tally.lost() ||
+                        (has_met_signal_ && tally.wait_status() != 0);
+    if (!is_cut_short && is_own_exit(tally.wait_status()))
+        std::ignore = spawn_saver(setup_, SaverOrder::Task::mark_finished, {}, {claim.get(), saver_.get()});
 }
 
 std::string_view AutomaticSaves::why_over() const {
@@ -150,10 +163,12 @@ void AutomaticSaves::tell_leader(SaveNotice notice) {
 }
 
 void AutomaticSaves::on_notice(SaveNotice notice) {
+    if (notice == SaveNotice::check_guests) return checks_.check_guests();
     if (notice == SaveNotice::save_now) {
+        has_met_signal_ = true;
         if (is_on() && report_.tally().is_partial())
             give_up("a part of the job has run untraced, and the signal may have ended that");
-        last_failure_.clear();
+        checks_.forget_obstacles();
         return start_saver();
     }
     if (notice == SaveNotice::command_ends) return void(is_command_ending_ = true);
@@ -187,14 +202,13 @@ void AutomaticSaves::on_thaw(bool tries_again) {
 void AutomaticSaves::start_saver() {
     if (saver_) return;
     if (!is_on()) return finish();
-    auto fail_with = [this](const std::string& reason) { outcome_ = reason, say_outcome(), finish(); };
-    std::array<int, 2> ends{};
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) < 0) return fail_with(std::strerror(errno));
-    UniqueFd ours(ends[0]), theirs(ends[1]);
-    SaverOrder order{setup_.identity, RawText(setup_.saves.file), setup_.saves.includes_secrets};
-    if (auto started = spawn_self(kSaverArgument, to_bytes(order), std::array{theirs.get()}); !started)
-        return fail_with(started.error().what);
-    saver_ = std::move(ours);
+    auto saver = spawn_saver(setup_, SaverOrder::Task::save);
+    if (!saver) {
+        outcome_ = saver.error().what;
+        say_outcome();
+        return finish();
+    }
+    saver_ = std::move(*saver);
     loop_.watch_readable(saver_.get(), [this] { hear_saver(); });
 }
 
@@ -211,16 +225,17 @@ void AutomaticSaves::hear_saver() {
     finish();
 }
 
-// A success is not reported, since the line might change an output file that the save has just recorded.
 void AutomaticSaves::say_outcome() {
-    bool is_saved = outcome_ == kSaveSucceeded;
-    if (!is_saved && outcome_ != last_failure_ && why_over().empty())
-        report_.say(fmt::format("the job is not saved to {}: {}", printable(setup_.saves.file), outcome_));
-    last_failure_ = is_saved ? "" : outcome_;
+    if (!outcome_.starts_with(kSaveSucceeded)) return why_over().empty() ? checks_.on_failed_save(outcome_) : void();
+    checks_.forget_obstacles();
+    if (outcome_ == kSaveSucceeded) return;
+    // The line must overwrite nothing in an output that the save has just recorded.
+    lseek(setup_.messages.get(), 0, SEEK_END);
+    report_.say(outcome_.substr(kSaveSucceeded.size()));
 }
 
 void AutomaticSaves::finish() {
-    bool is_saved = std::exchange(outcome_, {}) == kSaveSucceeded;
+    bool is_saved = std::exchange(outcome_, {}).starts_with(kSaveSucceeded);
     if (setup_.saves.every_s && is_on()) timer_.ring_in(std::chrono::seconds(setup_.saves.every_s));
     auto notice = is_saved ? SaveNotice::saved : SaveNotice::not_saved;
     group_.send_to_all(notice);

@@ -1,6 +1,6 @@
 // The saves of `run --save-to`: periodic ones, and one before a signal from outside ends the job
-// (docs/internals/saving.md#automatic-saves). It owns the signals that wait for a save, and in the leader the timer
-// and the saver's socket. It may call the services.
+// (docs/internals/saving.md#automatic-saves). It owns the signals that wait for a save, and in the leader the timer,
+// the saver's socket and the claim to the file. It may call the services.
 #pragma once
 #include <csignal>
 #include <map>
@@ -9,21 +9,18 @@
 #include "protocol/event/alarm.h"
 #include "supervisor/links/group/group_messages.h"
 #include "supervisor/links/group/recent_exits.h"
+#include "supervisor/saving/freeze/save_checks.h"
 
 namespace omx {
 
 struct DeputyProcess;
 struct DeputyThread;
-class JobReport;
-struct JobSetup;
 class Link;
 class NodeSession;
-class ProcessTable;
-class SupervisorGroup;
 
 class AutomaticSaves {
 public:
-    AutomaticSaves(JobSetup&, Loop&, Link&, SupervisorGroup&, ProcessTable&, JobReport&, NodeSession&,
+    AutomaticSaves(JobSetup&, Loop&, Link&, SupervisorGroup&, ProcessTable&, JobReport&, NodeSession&, ProcQueries&,
                    std::function<void()> end_supervisor);
     ~AutomaticSaves();
     AutomaticSaves(const AutomaticSaves&) = delete;
@@ -43,6 +40,9 @@ public:
     // If the saver tries again, the signals are held back once more, but their processes run.
     void on_thaw(bool tries_again);
     void on_exit(HomePid);
+    void on_obstacle(const std::string& reason) { checks_.on_obstacle(reason); }
+    // In each turn of the loop. Once the command has ended, another job may have the file.
+    void release_file_at_end();
     // Why a further save would replace a good one by that of a broken job, or empty.
     [[nodiscard]] std::string_view why_over() const;
 
@@ -72,9 +72,11 @@ private:
     std::set<HomePid> stopped_guests_;
     RecentExits exits_;  // For the time before it has a row.
     bool is_between_tries_ = false, awaits_freeze_ = false, is_end_deferred_ = false, is_command_ending_ = false;
+    bool has_met_signal_ = false, has_released_file_ = false;
     Alarm timer_;
     UniqueFd saver_;
-    std::string outcome_, last_failure_;
+    std::string outcome_;
+    SaveChecks checks_;
 };
 
 }  // namespace omx

@@ -20,6 +20,8 @@ struct FreezeTerms {
 // The text of a step's last answer. A supervisor before release 0.4 answers without it.
 constexpr std::string_view kFreezeStepDone = "held";
 constexpr std::string_view kSavedByAnother = "another command is saving it";
+// The end of each refusal that --save-secrets lifts.
+constexpr std::string_view kSecrets = ", so it may hold secrets; --save-secrets writes them to the file";
 
 struct ProcessDump {
     SavedProcess process;  // Without memory and files.
@@ -45,14 +47,21 @@ struct FreezeReport {
     void encode(Writer& out) const { codec::put(out, *this); }
 };
 
-// A supervisor starts `omxsup` with this argument for an automatic save. Its descriptor 0 takes the reason of a
-// failure, or kSaveSucceeded, and gives an end of file when the user has been told.
+// A supervisor starts `omxsup` with this argument. Its descriptor 0 takes the reason of a failure, or kSaveSucceeded
+// and perhaps a line for the user. It gives an end of file when the user has been told.
 constexpr std::string_view kSaverArgument = "--saver", kSaveSucceeded = "+";
 struct SaverOrder {
+    enum class Task : uint8_t {
+        save,
+        check,          // It reports each obstacle to a save, and leaves the job alone.
+        mark_finished,  // Descriptor 1 is the claim to the file, and 2 the socket of a save that is under way.
+    };
+    Task task{};
     JobIdentity job;
     RawText file;
     bool includes_secrets = false;
-    OMX_FIELDS(job, file, includes_secrets)
+    StandardStreams streams{};  // Only for a check.
+    OMX_FIELDS(task, job, file, includes_secrets, streams)
 };
 
 }  // namespace omx

@@ -64,7 +64,7 @@ StandardStreams standard_streams_of(HomePid pid) {
 
 bool JobFreezer::answers(uint64_t client, const AskFrame& ask) {
     auto step = job_request_in(ask);
-    if (step < JobRequest::gather) return false;
+    if (step < JobRequest::gather || step > JobRequest::end_saved) return false;
     auto terms = from_hex<FreezeTerms>(ask.place);
     auto refuse = [&](std::string_view why) { return control_.refuse(client, std::string(why)), true; };
     if (!control_.is_owner(client)) return refuse("only its owner can save a job");
@@ -144,8 +144,7 @@ Status JobFreezer::dump(HomePid pid) {
     if (p->steering.confinement) return fail("a policy confines it, and a restore could not do that again");
     if (TaskStatus(pid).has_filter_of_its_own()) return fail("it has a system call filter");
     if (!check_dumpable(HomeTid(pid.value))) {
-        if (!terms_.includes_secrets)
-            return fail("it is non-dumpable, so it may hold secrets; --save-secrets writes them to the file");
+        if (!terms_.includes_secrets) return fail(fmt::format("it is non-dumpable{}", kSecrets));
         if (inject_prctl(*p, injector_, stops_, PR_SET_DUMPABLE, 1) != 0)
             return fail("it is non-dumpable, and cannot be opened while it computes");
         opened_.insert(pid);
@@ -179,6 +178,7 @@ JobFreezer::Wait JobFreezer::advance() {
 
 bool JobFreezer::tend() {
     constexpr std::chrono::milliseconds kReportEvery{100};
+    automatic_.release_file_at_end();
     if (report_.tally().is_killed() && !client_) return false;
     if (!client_ && !stops_.empty() && !automatic_.holds_signal_of({})) return thaw_threads(), true;
     if (!client_) return send_back();

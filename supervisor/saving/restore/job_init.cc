@@ -12,6 +12,7 @@
 #include <sys/wait.h>
 
 #include <algorithm>
+#include <random>
 
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_status.h"
@@ -19,12 +20,17 @@
 #include "loader/tracing/tracee.h"
 #include "protocol/security/hex.h"
 #include "supervisor/base/os/output.h"
+#include "supervisor/base/os/terminal.h"
 #include "supervisor/process/open_files/pid_view.h"
+#include "supervisor/saving/dump/job_past.h"
 #include "supervisor/saving/dump/process_census.h"
+#include "supervisor/saving/file/fresh_pids.h"
 #include "supervisor/saving/restore/tree_builder.h"
 
 namespace omx {
 namespace {
+
+constexpr const char* kPidMaxFile = "/proc/sys/kernel/pid_max";
 
 struct BuildReport {
     RawText error;
@@ -40,6 +46,9 @@ struct InitSetup {
     gid_t group = getegid();
     bool has_user_namespace = false;
     CapabilitySets capabilities{};
+    bool shows_progress = owns_terminal();
+    pid_t command = getpid();
+    pid_t pid_max = static_cast<pid_t>(std::strtol(read_proc_file(kPidMaxFile).c_str(), nullptr, 10));
 };
 
 Status write_proc_file(const char* path, const std::string& text) {
@@ -92,23 +101,27 @@ bool reap_children(pid_t root, int statuses, int how) {
     return child == 0;
 }
 
-// The kernel lays out a new program's memory by its stack limit. Its capabilities are for the injected calls.
-[[noreturn]] void become_seed(const InitSetup& setup, const rlimit& saved_stack) {
+// The kernel lays out a new program's memory by its stack limit, and all processes inherit the seed's layout. Its
+// capabilities are for the injected calls, and for the user's own, which can only be kept or dropped.
+[[noreturn]] void become_seed(const InitSetup& setup, const SavedJob& job) {
     for (int signal = 1; signal < NSIG; signal++) {
         SignalAction none;
         syscall(SYS_rt_sigaction, signal, &none, nullptr, sizeof none.mask);
     }
     rlimit stack{};
     getrlimit(RLIMIT_STACK, &stack);
-    stack.rlim_cur =
-        std::clamp<rlim_t>(saved_stack.rlim_cur, std::min<rlim_t>(1 << 20, stack.rlim_max), stack.rlim_max);
+    rlim_t largest = 1 << 20;
+    for (const auto& process : job.processes) largest = std::max(largest, process.limits[RLIMIT_STACK].rlim_cur);
+    stack.rlim_cur = std::min(largest, stack.rlim_max);
     setrlimit(RLIMIT_STACK, &stack);
     __user_cap_header_struct version{_LINUX_CAPABILITY_VERSION_3, 0};
     if (CapabilitySets sets{}; setup.has_user_namespace && syscall(SYS_capget, &version, sets.data()) == 0) {
         for (auto& set : sets) set.inheritable = set.permitted;
         syscall(SYS_capset, &version, sets.data());
-        for (int capability : {CAP_SYS_ADMIN, CAP_SYS_PTRACE})
-            prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, capability, 0, 0);
+        for (unsigned capability = 0; capability < 64; capability++)
+            if (capability == CAP_SYS_ADMIN || capability == CAP_SYS_PTRACE ||
+                (setup.capabilities.at(capability / 32).permitted >> capability % 32 & 1))
+                prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, capability, 0, 0);
     }
     int stub = memfd_create("omxsup-stub", MFD_CLOEXEC);
     std::string name = "omxsup";
@@ -130,7 +143,7 @@ Status start_seed(const InitSetup& setup, const SavedJob& job, const TreePlan& p
         if (plan.stand_in_leads_group) setpgid(0, 0);
         if (choose_next_id(plan.seed) && fork() == 0) {
             if (write(theirs.get(), &word, 1) != 1 || read(theirs.get(), &word, 1) != 1) _exit(1);
-            become_seed(setup, job.processes.front().limits[RLIMIT_STACK]);
+            become_seed(setup, job);
         }
         close_all_but({setup.statuses});
         reap_children(job.root, setup.statuses, 0);
@@ -143,7 +156,22 @@ Status start_seed(const InitSetup& setup, const SavedJob& job, const TreePlan& p
     return write(ours.get(), &word, 1) == 1 ? Status() : fail_errno("starting the first process");
 }
 
-Result<BuildReport> build_job(const InitSetup& setup, SaveReader& reader) {
+// Returns the job's past with the range of pids that begins now.
+JobPast begin_fresh_pids(const InitSetup& setup, const SavedJob& job, const TreePlan& plan) {
+    // Since Linux 6.14 the namespace has a limit of its own, but nodes have only been asked for the machine's.
+    if (plan.highest_id < setup.pid_max) std::ignore = write_proc_file(kPidMaxFile, std::to_string(setup.pid_max));
+    auto past = job.notes.past;
+    if (!past.began_ns) past.began_ns = job.machine.realtime_ns;
+    auto used = past.pids;
+    used.push_back({setup.command, setup.command});
+    for (const auto& process : job.processes) used.push_back({process.pid, process.pid});
+    pid_t first = first_fresh_pid(used, setup.pid_max, std::random_device()());
+    std::ignore = choose_next_id(first);
+    past.pids.push_back({first, first});
+    return past;
+}
+
+Result<BuildReport> build_job(const InitSetup& setup, SaveReader& reader, UniqueFd& past) {
     for (auto resource : {RLIMIT_NOFILE, RLIMIT_AS, RLIMIT_DATA, RLIMIT_FSIZE, RLIMIT_NPROC, RLIMIT_SIGPENDING})
         if (rlimit limit{}; getrlimit(resource, &limit) == 0)
             limit.rlim_cur = limit.rlim_max, setrlimit(resource, &limit);
@@ -151,9 +179,10 @@ Result<BuildReport> build_job(const InitSetup& setup, SaveReader& reader) {
     auto clocks = plan ? enter_namespaces(setup, reader.job().machine) : std::unexpected(plan.error());
     if (!clocks) return std::unexpected(clocks.error());
     OMX_TRY(start_seed(setup, reader.job(), *plan));
-    TransferMeter meter;
+    TransferMeter meter(setup.shows_progress);
     auto parked = build_tree(*plan, reader, setup.capabilities, meter);
     if (!parked) return std::unexpected(parked.error());
+    past = file_with_past(begin_fresh_pids(setup, reader.job(), *plan));
     return BuildReport{{}, std::move(*parked), *clocks};
 }
 
@@ -163,11 +192,12 @@ Result<BuildReport> build_job(const InitSetup& setup, SaveReader& reader) {
     std::signal(SIGCHLD, SIG_DFL);
     prctl(PR_SET_NAME, std::string(kRestoredInitName).c_str());
     prctl(PR_SET_PDEATHSIG, SIGKILL);
-    auto report = build_job(setup, reader);
+    UniqueFd past;
+    auto report = build_job(setup, reader, past);
     auto body = to_bytes(report ? *report : BuildReport{RawText(report.error().what)});
     prctl(PR_SET_PDEATHSIG, 0);
     std::ignore = chdir("/");
-    close_all_but({setup.lifeline, setup.statuses, setup.sign});
+    close_all_but({setup.lifeline, setup.statuses, setup.sign, past ? past.get() : setup.sign});
     if (!write_text(setup.lifeline, {reinterpret_cast<const char*>(body.data()), body.size()}, "") || !report) _exit(1);
     shutdown(setup.lifeline, SHUT_WR);
     std::array<pollfd, 2> events{

@@ -37,8 +37,6 @@ public:
         OMX_TRY(for_each_living([&](BlankProcess& process) {
             return finish_process(process, reader_.job().machine, capabilities, parked);
         }));
-        // The job may remember the ids of processes that have ended.
-        std::ignore = choose_next_id(plan.highest_id + 1);
         return parked;
     }
 

@@ -1,0 +1,107 @@
+#include "supervisor/cli/saving/restore_warnings.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+
+#include "loader/os/local_files.h"
+#include "protocol/base/stderr.h"
+#include "supervisor/base/os/terminal.h"
+#include "supervisor/job/history/job_history.h"
+#include "supervisor/saving/file/closed_files.h"
+#include "supervisor/saving/file/save_claim.h"
+
+namespace omx {
+namespace {
+
+bool is_file_of(int fd, const std::string& path) {
+    struct stat opened{}, named{};
+    return fstat(fd, &opened) == 0 && stat(path.c_str(), &named) == 0 &&
+           FileId{opened.st_dev, opened.st_ino} == FileId{named.st_dev, named.st_ino};
+}
+
+// Those of this command, and the saves, cut ends and records that omxsup itself writes.
+class OwnFiles {
+public:
+    explicit OwnFiles(const std::string& save_file) : save_(real_path_of(save_file)) {
+        if (auto history = JobHistory::of_user()) history_ = real_path_of(history->directory()).string() + '/';
+    }
+
+    [[nodiscard]] bool contains(const std::string& path) const {
+        auto rest = path.starts_with(save_) ? path.substr(save_.size()) : "/";
+        bool is_beside_save = rest.empty() || rest == ".earlier" || (rest.starts_with('.') && rest.contains(".cut"));
+        bool is_of_history = !history_.empty() && (path.starts_with(history_) || history_.starts_with(path + '/'));
+        return is_beside_save || is_of_history || path.contains("/.omxsup-save-") || is_file_of(STDOUT_FILENO, path) ||
+               is_file_of(STDERR_FILENO, path);
+    }
+
+private:
+    std::string save_, history_;
+};
+
+// A terminal is open for writing too.
+bool lacks_its_input(const SavedJob& job) {
+    auto is_piped_input = [&](const SavedOpenFile& file) {
+        const auto* stream = std::get_if<SavedStream>(&job.objects[file.object]);
+        return stream && stream->number == STDIN_FILENO && (file.flags & O_ACCMODE) == O_RDONLY;
+    };
+    struct stat input{};
+    return fstat(STDIN_FILENO, &input) == 0 && S_ISCHR(input.st_mode) && std::ranges::any_of(job.files, is_piped_input);
+}
+
+std::string_view what_job_did(const SavedJob& job, JobFate fate) {
+    if (fate == JobFate::finished) return "ran on to its end";
+    if (fate == JobFate::ran_on) return "ran on";
+    return fate == JobFate::unknown && job.options.saves_itself && job.options.save_every_s ? "may have run on" : "";
+}
+
+}  // namespace
+
+RestoreWarnings::RestoreWarnings(const SavedJob& job, JobFate fate, const FileTerms& terms, TransferMeter& meter)
+    : job_(job) {
+    auto warn = [this](std::string_view line) { text_ += fmt::format("omxsup: warning: {}\n", line); };
+    if (lacks_its_input(job))
+        warn(
+            "the job's standard input was a pipe from outside, and it gets the rest of that only from a pipe into "
+            "`omxsup restore`");
+    if (auto did = what_job_did(job, fate); !did.empty())
+        warn(fmt::format("the job {} after its save at {}, and does all that again", did, time_of_save(job)));
+    meter.begin("its directories are searched");
+    OwnFiles own(terms.save_file);
+    auto is_exempt = [&](const std::string& path) { return terms.accepted.contains(path) || own.contains(path); };
+    auto [added, differing, is_complete] = compare_closed_files(job, terms.has_run_on, is_exempt, meter);
+    if (!added.empty() || !differing.empty())
+        warn("these files differ from the time of the save; if the job uses one, its result may be wrong:");
+    for (const auto* lines : {&added, &differing})
+        for (const auto& line : *lines) text_ += fmt::format("  {}\n", line);
+    if (!is_complete) warn("the job's directories have too many files, so not all of them are compared");
+    // A job that has ended with its save has made none of the new files.
+    needs_consent_ = !differing.empty() || (terms.has_run_on && (!added.empty() || !is_complete));
+}
+
+Status RestoreWarnings::ask_if_needed() {
+    if (!needs_consent_ || !can_ask() || !owns_terminal()) return {};
+    print_to_stderr("{}", std::exchange(text_, ""));
+    return is_confirmed("restore the job all the same?") ? Status() : fail("you have declined, and nothing is changed");
+}
+
+void RestoreWarnings::print(const std::vector<std::string>& notices, const JobInit& init) {
+    for (const auto& notice : notices) text_ += fmt::format("omxsup: {}\n", notice);
+    if (text_.empty()) return;
+    // If the job writes to the same file, neither may overwrite the other.
+    auto end = lseek(STDERR_FILENO, 0, SEEK_END);
+    print_to_stderr("{}", std::exchange(text_, ""));
+    for (const auto& process : job_.processes) {
+        for (const auto& descriptor : process.descriptors) {
+            const auto& file = job_.files[descriptor.file];
+            const auto* data = std::get_if<SavedDataFile>(&job_.objects[file.object]);
+            if (!data || file.offset != end || (file.flags & O_ACCMODE) == O_RDONLY ||
+                !is_file_of(STDERR_FILENO, data->path.text()))
+                continue;
+            lseek(get_descriptor(init.outer_id(process.pid), descriptor.number).get(), 0, SEEK_END);
+        }
+    }
+}
+
+}  // namespace omx

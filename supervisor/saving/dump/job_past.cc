@@ -1,0 +1,77 @@
+#include "supervisor/saving/dump/job_past.h"
+
+#include <sched.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+
+#include "loader/dump/held_files.h"
+#include "loader/os/cpu_usage.h"
+#include "protocol/security/hex.h"
+#include "supervisor/saving/dump/process_census.h"
+#include "supervisor/saving/file/file_digests.h"
+
+namespace omx {
+namespace {
+
+constexpr const char* kPastName = "omxsup-past";
+
+std::optional<JobPast> past_kept_by(HomePid init) {
+    auto descriptors = descriptors_by_name(HomeTid(init.value));
+    auto found = descriptors.find(fmt::format("/memfd:{} (deleted)", kPastName));
+    if (found == descriptors.end()) return std::nullopt;
+    auto text = read_proc_file(fmt::format("/proc/{}/fd/{}", init.value, found->second));
+    return from_bytes<JobPast>(std::as_bytes(std::span(text)));
+}
+
+// Only a process inside the namespace can learn that. 0 if none can get there.
+pid_t next_pid_beside(HomePid init) {
+    std::array<int, 2> ends{};
+    if (pipe(ends.data()) < 0) return 0;
+    UniqueFd from(ends[0]), to(ends[1]), pidfd(static_cast<int>(syscall(SYS_pidfd_open, init.value, 0)));
+    pid_t next = 0, child = fork();
+    if (child == 0) {
+        if (setns(pidfd.get(), CLONE_NEWPID) < 0 && setns(pidfd.get(), CLONE_NEWUSER | CLONE_NEWPID) < 0) _exit(1);
+        if (fork() == 0) {
+            next = getpid();
+            std::ignore = write(to.get(), &next, sizeof next);
+        }
+        wait(nullptr);
+        _exit(0);
+    }
+    to.reset();
+    std::ignore = read(from.get(), &next, sizeof next);
+    if (child > 0) waitpid(child, nullptr, 0);
+    return next;
+}
+
+}  // namespace
+
+JobPast past_of(const SavedJob& job, const JobIdentity& identity) {
+    constexpr size_t kMostRanges = 256;
+    constexpr int64_t kMillisecond = 1'000'000;
+    const auto& first = job.processes.front();
+    auto init = restored_init_of(HomePid(first.home_pid));
+    auto past = init.value ? past_kept_by(init) : std::nullopt;
+    if (!past || past->pids.empty()) {
+        // An attached process is older than its job.
+        auto age_ms = std::max(identity.age_ms(), KnownProcess{HomePid(first.home_pid), first.started}.age_ms());
+        past = JobPast{job.machine.realtime_ns - static_cast<int64_t>(age_ms) * kMillisecond, {{first.pid, first.pid}}};
+    }
+    // The kernel gives out pids in order.
+    auto latest =
+        init.value
+            ? next_pid_beside(init)
+            : static_cast<pid_t>(std::strtol(read_proc_file("/proc/sys/kernel/ns_last_pid").c_str(), nullptr, 10));
+    if (latest) past->pids.back().last = latest;
+    if (past->pids.size() > kMostRanges) past->pids.erase(past->pids.begin());
+    return *past;
+}
+
+UniqueFd file_with_past(const JobPast& past) {
+    UniqueFd file(memfd_create(kPastName, MFD_CLOEXEC));
+    std::ignore = write_fully(file.get(), to_bytes(past), 0);
+    return file;
+}
+
+}  // namespace omx
