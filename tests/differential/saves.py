@@ -147,6 +147,7 @@ def restore(play, between="at-once"):
             raise Fault("supervisors", f"after a save: {complaints}")
         play.testbed.site.restart()
         play.reached[REBOOT] += 1
+    check_file_is_kept(play)
     start_again(play)
     # A restore drops the pins, and later steps rely on them.
     for actor, place in places.items():
@@ -163,6 +164,16 @@ def await_end(play):
         raise Fault("hang", "the command of a saved job does not end") from None
     if status != -signal.SIGKILL:
         raise Fault("save", f"the command of a saved job has ended with {status}")
+
+
+def check_file_is_kept(play):
+    """The job's record names it, and no new job may take it."""
+    record = play.testbed.cluster.json("jobs", play.processes[FIRST].pid)
+    if record["save_file"] != str(play.save_file):
+        raise Fault("history", f"the record of a saved job is {record}")
+    status, said = play.testbed.omxsup("run", "--save-to", play.save_file, "true")
+    if status != 125 or "has not finished" not in said:
+        raise Fault("rerun", f"a new job with the same file ends with {status}: {said}")
 
 
 def start_again(play):
