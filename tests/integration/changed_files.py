@@ -32,19 +32,22 @@ def job_with_closed_files(saves, *options):
 
 def case_a_restore_names_closed_files_that_differ_and_alters_none(ctx):
     saves = Saves(ctx)
+    (saves.work / "todo").mkdir()
+    ctx.user.give(saves.work / "todo")
+    os.mkfifo(saves.work / "todo/old")  # It is not noted, like a file from before the job.
     job, temporary = job_with_closed_files(saves, *saves.on_node())
     # The second save has to know what the job did before its first restore.
     saves.save_and_end(job)
     job = saves.restored()
     saves.save(job.pid)
     saves.answers(job, "put('same', '1'), put('appended', '2', 'a'), put('deep/er/rewritten', '2')", (1, 1, 1))
-    saves.answers(job, "put('new\\x1b', ''), os.mkdir('lock')", (0, None))
+    saves.answers(job, "put('new\\x1b', ''), os.mkdir('lock'), os.remove('todo/old')", (0, None, None))
     job.kill()
     saves.ends(job, -signal.SIGKILL, err=QUIET)
     ctx.complaints += ctx.stage.leftover_processes()
     (temporary / "gone").unlink()
     wanted = {"work/appended": "changed", "work/deep/er/rewritten": "changed", "work/new?": "new", "work/lock": "new",
-              "temporary/gone": "missing"}
+              "temporary/gone": "missing", "work/todo": "had a file removed or renamed"}
     for options in (), ("--accept", "appended"):
         _, said = saves.ends(saves.restore(*options), 7, err=rf"\A{RAN_ON}", given=b"")
         ctx.expect(named_files(saves, said) == wanted, f"it says {said}")
@@ -67,20 +70,27 @@ def case_a_restore_says_when_its_search_has_met_the_bound(ctx):
 
 def case_a_restore_asks_only_in_the_foreground_of_a_terminal(ctx):
     saves = Saves(ctx)
-    job = saves.start("run", "--name=j", "sh", "-c", "echo 1 >state; echo ready; until [ -e go ]; do sleep .05; done")
+    saves.write("input", "first")
+    job = saves.start("run", "--name=j", "sh", "-c",
+                      "echo 1 >state; exec 3<input; echo ready; until [ -e go ]; do sleep .05; done")
     saves.save_and_end(saves.ready(job))
     saves.write("state", "2")
     saves.write("go", "")
     terminal = Terminal(ctx.stage, ["/bin/bash", "--norc", "--noediting", "-i"])
     restore = f"{ctx.stage.omxsup} restore {saves.file}"
     question = r"state: it has changed\s+omxsup: restore the job all the same\? \[y/N\] "
-    for keys, pattern in (("", PROMPT), (f"{restore} & wait $!; echo status $?\n", r"status 0"),
-                          (f"{restore}; echo status $?\n", question), ("\n", r"declined(.|\n)*status 125"),
-                          (f"{restore}; echo status $?\n", question), ("y\n", "status 0")):
-        os.write(terminal.master, keys.encode())
-        if not terminal.wait_for(pattern):
-            raise RuntimeError(terminal.transcript())
-        ctx.expect("&" not in keys or b"\x1b[K" not in terminal.said, "in the background it erases the line")
+
+    def play(*steps):
+        for keys, pattern in steps:
+            os.write(terminal.master, keys.encode())
+            if not terminal.wait_for(pattern):
+                raise RuntimeError(terminal.transcript())
+    play(("", PROMPT), (f"{restore} & wait $!; echo status $?\n", "status 0"))
+    ctx.expect(b"\x1b[K" not in terminal.said, "in the background it erases the line")
+    asks = f"{restore}; echo status $?\n", question
+    play(asks, ("\n", r"declined(.|\n)*status 125"), asks, ("y\n", "status 0"), asks)
+    saves.write("input", "other")
+    play(("y\n", r"input: its content has changed(.|\n)*status 125"))
     terminal.close()
 
 

@@ -314,7 +314,7 @@ def case_node_prints_the_address_that_it_has_bound(ctx):
 def case_a_command_reports_its_supervisors_failure_only_after_that_has_exited(ctx):
     """Until then the two share one heap. The delay gives the command every chance to come first."""
     script, trace = Script(ctx), os.path.join(ctx.stage.work, "trace")
-    strace = ["strace", "-f", "-o", trace, "-e", "trace=getpid,exit_group,write", "-e", "inject=getpid:delay_exit=50000"]
+    strace = ["strace", "-f", "-o", trace, "--trace=getpid,exit_group,write", "--inject=getpid:delay_exit=50000"]
     script.fails("run", "--on", "unix:nobody-listens", "true", before=strace, naming="nobody-listens")
     with open(trace) as file:
         before, _, after = file.read().partition('write(2, "omxsup: ')

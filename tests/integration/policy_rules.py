@@ -230,7 +230,8 @@ def case_two_users_with_different_policies_share_three_hosts(ctx):
         for machine in there, far:
             put_file(machine, "/etc/omxsup/policy.toml", f"[node]\nallow = 'here'\ndeny = '{SECOND}@*'")
             machine.omxsup(ROOT, "ctl", "reload")
-        wait_until(ctx, lambda: sorted(places()) == ["home", "there"], "the reload has not sent away exactly the denied user")
+        wait_until(ctx, lambda: sorted(places()) == ["home", "there"],
+                   "the reload has not sent away exactly the denied user")
         refused(here, SECOND, f"does not admit {SECOND}@here", "run", "--on", far.address, "true")
         refused(far, FIRST, f"does not admit {FIRST}@far", "run", "--on", there.address, "true")
         here.omxsup(FIRST, "run", "--on", there.address, "true")

@@ -9,6 +9,7 @@ from harness.cluster import await_value
 from saving import QUIET, SAVED, Saves
 
 LOCKS = "memory = ctypes.create_string_buffer(64); assert libc.mlock(memory, 64) == 0"
+INTERRUPTED_CHILD = b"os.system('kill -INT $$') and sys.exit(1)\n"
 
 
 def refuses_to_run(saves, naming):
@@ -19,6 +20,7 @@ def case_a_rerun_spares_the_save_of_an_unfinished_job(ctx):
     saves = Saves(ctx)
     endings = {"a shutdown": lambda job: job.terminate(), "a kill": lambda job: job.kill(),
                "cancel": lambda job: saves.call("cancel", job.pid),
+               "an interrupted child": lambda job: os.write(job.stdin.fileno(), INTERRUPTED_CHILD),
                "a child's death": lambda job: os.write(job.stdin.fileno(), b"sys.exit(137)\n")}
     for name, end in endings.items():
         job = saving_job(saves, "word = 'only'")
@@ -60,6 +62,21 @@ def case_a_save_keeps_that_of_another_unfinished_job(ctx):
     saves.finish(owner)
     saves.file = kept
     expect_restored(saves, "word", "first")
+
+
+def case_a_restore_spares_a_later_save_and_marks_none_when_it_fails(ctx):
+    saves = Saves(ctx)
+    saves.save_and_end(saves.answerer())
+    saves.refuses_to_restore("nobody listens", "--on", "unix:nothing")
+    later = saves.file.with_name("later.omx")
+    job = saves.restored("--save-to", later)
+    job.terminate()
+    is_ended(saves, job, -signal.SIGKILL, err=SAVED)
+    saves.refuses_to_restore("has not finished", "--save-to", later)
+    job = saves.start("restore", later)
+    saves.answers(job, "6 * 7", 42)
+    saves.save_and_end(job)
+    saves.finish(saves.restore(), err=f"saved itself to {later}, and does so again only with --save-to")
 
 
 def case_a_job_whose_node_expels_it_stays_a_job(ctx):

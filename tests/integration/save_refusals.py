@@ -284,7 +284,6 @@ def case_a_restore_cuts_outputs_that_have_only_grown(ctx):
 def case_a_restore_refuses_while_the_job_or_a_holder_of_its_lock_runs(ctx):
     saves = Saves(ctx)
     for options in (), saves.on_node():
-        saves.file.unlink(missing_ok=True)
         job = saves.answerer("fcntl.flock(lock := open('lock', 'w'), fcntl.LOCK_EX)", *options)
         saves.save(job.pid)
         saves.refuses_to_restore("still runs on this machine")

@@ -32,7 +32,6 @@ def keeps(ctx, kind):
     for prefix, way in (([], undisturbed), ([], saved_and_running_on), (on_node, saved_and_running_on), ([], restored),
                         (on_node, restored_twice_and_on_a_node)):
         ctx.stage.fresh_work()
-        saves.file.unlink(missing_ok=True)
         job = way(saves, saves.ready(ctx.start([*prefix, *words])))
         status, out, err = ctx.end(job, b"\n")
         ctx.expect((status, out) == (7, b"kept\n") and re.match(QUIET, err.decode()),

@@ -59,7 +59,6 @@ def case_a_save_warns_of_input_that_it_leaves_behind(ctx):
     os.write(saves.ready(job).stdin.fileno(), b"unread\n")
     saves.call("save", "--exit", job.pid, saves.file, err="standard input is a pipe from outside with unread data")
     saves.ends(job, -signal.SIGKILL)
-    saves.file.unlink()
     saves.save_and_end(saves.answerer())
     saves.ends(saves.restore(before=["sh", "-c", 'exec "$@" </dev/null', "sh"]), 7, err="standard input was a pipe")
 

@@ -17,6 +17,8 @@ QUIET = r"\A(omxsup: waiting for process .*\n)*\Z"
 SAVED = r"\Aomxsup: the job is saved; `omxsup restore \S+\.omx` continues it\n\Z"
 RAN_ON = r"omxsup: warning: the job ran on (to its end )?after its save at [-\d]{10} [:\d]{8}, .*\n"
 MAY_HAVE_RUN_ON = rf"\A({RAN_ON})?" + QUIET.removeprefix(r"\A")
+# The jobs of these cases exit with 7, which does not show that they have finished.
+MAY_KEEP_A_SAVE = QUIET.removesuffix(r"\Z") + r"(omxsup: the file had the save of job .*\n)?\Z"
 # It runs its argument, prints "ready", and then prints the value of each line of its input.
 ANSWERS = """import ctypes, fcntl, mmap, os, select, signal, socket, sys, time
 libc = ctypes.CDLL(None)
@@ -90,7 +92,7 @@ class Saves(Script):
     def save(self, job, *options, **how):
         """A failure stops the case, since the rest would wait in vain."""
         saver = self.start("save", *options, job, self.file, **how)
-        out, _ = self.ends(saver, 0, out=r"\Ajob \S+ is saved in ", err=QUIET)
+        out, _ = self.ends(saver, 0, out=r"\Ajob \S+ is saved in ", err=MAY_KEEP_A_SAVE)
         if saver.returncode:
             raise RuntimeError("the job is not saved")
         return out

@@ -22,10 +22,6 @@ std::optional<KnownProcess> KnownProcess::of(HomePid pid) {
     return KnownProcess{pid, stat[TaskStat::began]};
 }
 
-bool is_own_exit(std::optional<int> wait_status) {
-    return wait_status && WIFEXITED(*wait_status) && WEXITSTATUS(*wait_status) <= 128;
-}
-
 uint64_t ticks_since_boot() {
     timespec now{};
     clock_gettime(CLOCK_BOOTTIME, &now);

@@ -20,8 +20,6 @@ struct KnownProcess {
 };
 
 uint64_t ticks_since_boot();
-// Whether a command has run to its end. With a status above 128 a shell passes on its child's death by a signal.
-bool is_own_exit(std::optional<int> wait_status);
 
 struct JobEvent {
     enum class Kind : uint8_t {

@@ -177,7 +177,7 @@ Status check_outputs(const RunOptions& o) {
 }
 
 // Returns the claim to the file. The supervisor has another working directory.
-Result<UniqueFd> prepare_saves(RunOptions& o) {
+Result<UniqueFd> prepare_saves(RunOptions& o, const SavedJob* restored = nullptr) {
     auto& file = o.saves.file;
     if (file.empty()) return {};
     if (confines_programs(o.rules.policy)) return fail("--save-to: a job that deny-paths or deny-calls confine cannot be saved");
@@ -185,7 +185,7 @@ Result<UniqueFd> prepare_saves(RunOptions& o) {
     if (auto usable = check_save_target(file); !usable) return refuse(usable.error());
     auto claim = claim_save_file(file);
     if (!claim) return refuse(claim.error());
-    if (auto free = o.saves.has_file ? Status() : check_save_is_free(file, o.identity->id); !free) return refuse(free.error());
+    if (auto free = o.saves.has_file ? Status() : check_save_is_free(file, restored); !free) return refuse(free.error());
     file = real_path_of(file);
     if (!file.starts_with('/')) return fail("--save-to: the working directory is gone");
     o.save_claim = claim->get();
@@ -216,14 +216,14 @@ Result<HomePid> start_supervisors(RunOptions o, const TakeHold& hold) {
     }
 }
 
-Result<UniqueFd> prepare_to_resume(RunOptions& o) {
+Result<UniqueFd> prepare_to_resume(RunOptions& o, const SavedJob& job) {
     auto loaded = load_policy();
     if (loaded.has_unread_denials || confines_programs(loaded.policy))
         return fail("the policy's deny-paths and deny-calls cannot be enforced on a restored job");
     if (!loaded.mistake.empty()) complain(loaded.mistake, 0);
     o.rules.policy = std::move(loaded.policy);
     o.allows_richer_cpus |= o.rules.policy.allows_richer_cpus();
-    auto claim = prepare_saves(o);
+    auto claim = prepare_saves(o, &job);
     if (!claim) return claim;
     if (o.where_defaulted && connect_to_daemon(daemon_socket_name())) o.balancing.daemon = daemon_socket_name();
     if (names_ssh_place(o) && !use_tunnels(o)) return fail("no node can be reached");

@@ -4,12 +4,14 @@
 
 namespace omx {
 
+struct SavedJob;
+
 // Becomes COMMAND: returns only if that failed, with one of the statuses above and one line on stderr.
 int run_main(const RunOptions&);
 
 // For a job whose processes exist already. It applies the policy, and finds the job's balancer or opens its tunnels.
 // It returns the claim to the file of --save-to.
-Result<UniqueFd> prepare_to_resume(RunOptions&);
+Result<UniqueFd> prepare_to_resume(RunOptions&, const SavedJob&);
 // Returns the leader.
 Result<HomePid> start_supervisors(RunOptions, const TakeHold&);
 

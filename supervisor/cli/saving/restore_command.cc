@@ -149,18 +149,23 @@ Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions
     auto options = options_for(job, given);
     auto sign = claim_job(job);
     if (!sign) return std::unexpected(sign.error());
-    auto file_claim = prepare_to_resume(options);
+    auto file_claim = prepare_to_resume(options, job);
     if (!file_claim) return std::unexpected(file_claim.error());
     OMX_TRY(check_machine(*reader));
     TransferMeter meter;
     auto fate = fate_of(*reader, given.file);
     FileTerms terms{given.file, {}, given.truncates_outputs, fate != JobFate::ended_with_save};
     for (const auto& path : given.accepted) terms.accepted.insert(real_path_of(path));
+    RestoreWarnings warnings(job, fate, terms, meter);
+    if (warnings.has_question()) {
+        // The question is in vain before a refusal, but files may also change while it waits.
+        auto trial = job;
+        OMX_TRY(ChangedFiles::check(trial, terms, meter));
+        meter.clear();
+        OMX_TRY(warnings.ask());
+    }
     auto changed = ChangedFiles::check(job, terms, meter);
     if (!changed) return std::unexpected(changed.error());
-    RestoreWarnings warnings(job, fate, terms, meter);
-    meter.clear();
-    OMX_TRY(warnings.ask_if_needed());
     OMX_TRY(changed->recreate(*reader, meter));
     meter.clear();
     auto init = JobInit::start(*reader, std::move(*sign));
@@ -171,11 +176,17 @@ Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions
         job, HomePid(init->outer_id(job.processes.front().pid).value),
         HomePid(job.foreground && foreground != job.processes.end() ? init->outer_id(foreground->pid).value : 0));
     OMX_TRY(changed->truncate());
+    if (options.saves.file.empty() && !given.stops_saving) warnings.warn_of_ended_saves();
     warnings.print(changed->notices(), *init);
     // These options promise to leave the file alone.
-    if (!given.stops_saving && (options.saves.file.empty() || options.saves.has_file)) reader->mark(JobFate::ran_on);
+    bool marks_file = !given.stops_saving && (options.saves.file.empty() || options.saves.has_file);
+    if (marks_file) reader->mark(JobFate::ran_on);
     options.clocks = init->clocks();
-    OMX_TRY(start_supervisors(options, [&](Features) { return take_parked(job, *init, options.rules.steering); }));
+    auto started =
+        start_supervisors(options, [&](Features) { return take_parked(job, *init, options.rules.steering); });
+    if (!started && marks_file) reader->mark(reader->header().fate);
+    OMX_TRY(started);
+    auto id = job.id;
     bool has_root = job.root != 0;
     std::vector<HomePid> pids;
     for (const auto& process : job.processes)
@@ -187,8 +198,7 @@ Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions
     auto status = proxy.await_end(init->statuses());
     init->release();
     // A job that saves itself knows better. Here another status may be that of an interrupted program.
-    if (status == 0 && options.saves.file.empty() && !given.stops_saving)
-        mark_save(given.file, options.identity->id, JobFate::finished);
+    if (status == 0 && marks_file && options.saves.file.empty()) mark_save(given.file, id, JobFate::finished);
     return status.value_or(has_root ? SIGKILL : 0);
 }
 

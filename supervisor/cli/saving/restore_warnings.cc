@@ -21,6 +21,12 @@ bool is_file_of(int fd, const std::string& path) {
            FileId{opened.st_dev, opened.st_ino} == FileId{named.st_dev, named.st_ino};
 }
 
+// The shell has made or emptied it for this command.
+bool is_fresh_output(int fd, const std::string& path) {
+    struct stat facts{};
+    return is_file_of(fd, path) && fstat(fd, &facts) == 0 && (facts.st_size == 0 || !(fcntl(fd, F_GETFL) & O_APPEND));
+}
+
 // Those of this command, and the saves, cut ends and records that omxsup itself writes.
 class OwnFiles {
 public:
@@ -30,10 +36,13 @@ public:
 
     [[nodiscard]] bool contains(const std::string& path) const {
         auto rest = path.starts_with(save_) ? path.substr(save_.size()) : "/";
-        bool is_beside_save = rest.empty() || rest == ".earlier" || (rest.starts_with('.') && rest.contains(".cut"));
+        std::error_code error;
+        bool is_save = std::filesystem::is_regular_file(path, error) && is_save_file(path);
+        bool is_cut_end = rest.starts_with('.') && rest.contains(".cut");
         bool is_of_history = !history_.empty() && (path.starts_with(history_) || history_.starts_with(path + '/'));
-        return is_beside_save || is_of_history || path.contains("/.omxsup-save-") || is_file_of(STDOUT_FILENO, path) ||
-               is_file_of(STDERR_FILENO, path);
+        return is_cut_end || is_of_history || is_save || path.contains("/.omxsup-save-") ||
+               path == std::filesystem::path(save_).parent_path() || is_fresh_output(STDOUT_FILENO, path) ||
+               is_fresh_output(STDERR_FILENO, path);
     }
 
 private:
@@ -60,7 +69,6 @@ std::string_view what_job_did(const SavedJob& job, JobFate fate) {
 
 RestoreWarnings::RestoreWarnings(const SavedJob& job, JobFate fate, const FileTerms& terms, TransferMeter& meter)
     : job_(job) {
-    auto warn = [this](std::string_view line) { text_ += fmt::format("omxsup: warning: {}\n", line); };
     if (lacks_its_input(job))
         warn(
             "the job's standard input was a pipe from outside, and it gets the rest of that only from a pipe into "
@@ -69,7 +77,10 @@ RestoreWarnings::RestoreWarnings(const SavedJob& job, JobFate fate, const FileTe
         warn(fmt::format("the job {} after its save at {}, and does all that again", did, time_of_save(job)));
     meter.begin("its directories are searched");
     OwnFiles own(terms.save_file);
-    auto is_exempt = [&](const std::string& path) { return terms.accepted.contains(path) || own.contains(path); };
+    auto is_exempt = [&](const std::string& path) {
+        auto real = real_path_of(path).string();
+        return terms.accepted.contains(real) || own.contains(real);
+    };
     auto [added, differing, is_complete] = compare_closed_files(job, terms.has_run_on, is_exempt, meter);
     if (!added.empty() || !differing.empty())
         warn("these files differ from the time of the save; if the job uses one, its result may be wrong:");
@@ -80,8 +91,16 @@ RestoreWarnings::RestoreWarnings(const SavedJob& job, JobFate fate, const FileTe
     needs_consent_ = !differing.empty() || (terms.has_run_on && (!added.empty() || !is_complete));
 }
 
-Status RestoreWarnings::ask_if_needed() {
-    if (!needs_consent_ || !can_ask() || !owns_terminal()) return {};
+void RestoreWarnings::warn(std::string_view line) { text_ += fmt::format("omxsup: warning: {}\n", line); }
+
+void RestoreWarnings::warn_of_ended_saves() {
+    if (auto file = job_.notes.own_file.text(); !file.empty())
+        warn(fmt::format("the job saved itself to {}, and does so again only with --save-to", printable(file)));
+}
+
+bool RestoreWarnings::has_question() const { return needs_consent_ && can_ask() && owns_terminal(); }
+
+Status RestoreWarnings::ask() {
     print_to_stderr("{}", std::exchange(text_, ""));
     return is_confirmed("restore the job all the same?") ? Status() : fail("you have declined, and nothing is changed");
 }

@@ -11,12 +11,17 @@ public:
     // It compares the files that the job had closed.
     RestoreWarnings(const SavedJob&, JobFate, const FileTerms&, TransferMeter&);
 
+    // The restored job is not going to save itself.
+    void warn_of_ended_saves();
+    [[nodiscard]] bool has_question() const;
     // Fails if the user declines. No file has been altered yet.
-    Status ask_if_needed();
+    Status ask();
     // Outputs have been truncated by now, and stderr may be one of them.
     void print(const std::vector<std::string>& notices, const JobInit&);
 
 private:
+    void warn(std::string_view line);
+
     const SavedJob& job_;
     std::string text_;
     bool needs_consent_ = false;

@@ -186,6 +186,7 @@ Result<SaveOutcome> save_once(JobCut& cut, const JobIdentity& identity, const Sa
     OMX_TRY(cut.dump(job));
     job.machine = machine_as_seen_by(job.processes.front().home_pid);
     job.notes.past = past_of(job, identity);
+    job.notes.own_file = RawText(cut.own_file());
     job.options.saves_itself &= real_path_of(options.file) == real_path_of(cut.own_file());
     auto claim = job.options.saves_itself ? UniqueFd() : claim_save_file(options.file);
     if (!claim) return fail(fmt::format("cannot write {}: {}", printable(options.file), claim.error().what));

@@ -37,20 +37,23 @@ JobFate fate_of(const SaveReader& reader, const std::string& path) {
     auto last =
         std::ranges::find(newest_first, reader.job().id, [](const JobRecord& each) { return each.identity.id; });
     if (last == newest_first.end()) return fate;
-    // A job marks its own file, since only it knows whether a signal has made it exit.
-    bool marks_itself = fate != JobFate::unknown && last->save_file == printable(real_path_of(path).string());
-    if (!marks_itself && last->state == JobRecord::kEnded && !last->lost && is_own_exit(last->wait_status))
+    // A job marks its own file. Of another job nobody knows whether a signal has made it fail.
+    bool marks_itself =
+        fate != JobFate::unknown && reader.job().options.saves_itself &&
+        std::filesystem::path(last->save_file).filename() == printable(real_path_of(path).filename().string());
+    if (!marks_itself && last->state == JobRecord::kEnded && !last->lost && last->wait_status == 0)
         return JobFate::finished;
     bool is_later_run = std::cmp_greater(last->identity.started_ms, reader.job().machine.realtime_ns / 1'000'000);
     return is_later_run ? JobFate::ran_on : fate;
 }
 
-Status check_save_is_free(const std::string& path, const std::string& own_id) {
+Status check_save_is_free(const std::string& path, const SavedJob* restored) {
     if (struct stat facts{}; stat(path.c_str(), &facts) < 0 || facts.st_size == 0) return {};
     auto reader = look_into(path);
     if (!reader) return fail(reader.error().what + "; remove it or choose another name");
     const auto& job = reader->job();
-    if (job.id == own_id || fate_of(*reader, path) == JobFate::finished) return {};
+    bool is_outdated = restored && restored->id == job.id && restored->machine.realtime_ns >= job.machine.realtime_ns;
+    if (is_outdated || fate_of(*reader, path) == JobFate::finished) return {};
     return fail(fmt::format(
         "it has the save of job {} from {}, which has not finished; continue that with `omxsup restore {}`, or remove "
         "the file to begin anew",

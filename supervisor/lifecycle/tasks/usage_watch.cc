@@ -8,6 +8,7 @@
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/masks.h"
+#include "supervisor/base/os/home_clocks.h"
 #include "supervisor/links/group/supervisor_group.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/process/records/migration_registry.h"
@@ -74,8 +75,18 @@ bool UsageWatch::needs_watch(Process& p) {
     return has_remote_processes() && traits_.may_read_processes(p.pid, p.program);
 }
 
+// It would not be watched if its job had never been saved.
+bool UsageWatch::needs_only_own_time(Process& p) {
+    return job_clocks().time_namespace && p.moves == 0 && p.usage.is_empty() && !parents_.contains(p.pid) &&
+           !(has_remote_processes() && traits_.may_read_processes(p.pid, p.program));
+}
+
 // A thread's calls can be watched only from a stop on.
 void UsageWatch::watch(Process& p) {
+    if (p.tripwires && p.tripwires->is_armed() && p.tripwires->sees_only_own_time() && !needs_only_own_time(p)) {
+        stop_threads(p);
+        disarm_tripwires(p, p.threads.begin()->first);
+    }
     if (p.watch.for_usage || p.remote_cpu.must_be_added_at_home() || p.state.is_remote() || p.state.is_to_detach() ||
         !needs_watch(p))
         return;
@@ -183,7 +194,7 @@ void UsageWatch::tell_tripwires(Thread& t, const user_regs_struct& regs) {
         disarm_tripwires(p, t.tid);
     }
     if (!p.tripwires && (p.watch.for_usage || p.remote_cpu.must_be_added_at_home()))
-        p.tripwires = std::make_shared<Tripwires>(traits_.may_read_processes(p.pid, p.program));
+        p.tripwires = std::make_shared<Tripwires>();
     if (p.tripwires) p.tripwires->on_call_stop(t.tid, regs);
 }
 
@@ -193,7 +204,7 @@ bool UsageWatch::arm_tripwires(Thread& t, const user_regs_struct& regs) {
     const auto tripwires = p.tripwires;  // The record may vanish during an injected call.
     const bool is_undisturbed = p.is_in_its_own_code() && !p.state.is_to_detach() && !t.to_stop;
     return !tripwires || !is_undisturbed || static_cast<int64_t>(regs.rax) < 0 ||
-           tripwires->arm_if_due(t, regs, table_, injector_);
+           tripwires->arm_if_due(t, regs, table_, injector_, [&] { return needs_only_own_time(p); });
 }
 
 // A wait that the interrupt has woken may have found its child before the thread stopped.

@@ -47,6 +47,7 @@ public:
 private:
     bool has_remote_processes();
     bool needs_watch(Process&);
+    bool needs_only_own_time(Process&);
     void watch(Process&);
     void stop_threads(Process&, HomeTid except = {});
     void tell_tripwires(Thread&, const user_regs_struct&);

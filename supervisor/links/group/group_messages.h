@@ -167,8 +167,8 @@ struct KillJob {
     OMX_FIELDS()
 };
 
-// Of a job with --save-to. The first two go to the leader, and the others come from there.
-enum class SaveNotice : uint8_t { save_now, command_ends, saved, not_saved, check_guests };
+// Of a job with --save-to. The first three go to the leader, and the others come from there.
+enum class SaveNotice : uint8_t { save_now, command_ends, interrupted, saved, not_saved, check_guests };
 
 // To the leader: why the job could not be saved now.
 struct SaveObstacle {

@@ -16,10 +16,8 @@ namespace {
 using namespace std::string_view_literals;
 
 // The check of times announces every call.
-constexpr std::array<std::pair<uint32_t, std::string_view>, 7> kCheckOfCall{{{SYS_getrusage, "getrusage"},
+constexpr std::array<std::pair<uint32_t, std::string_view>, 5> kCheckOfCall{{{SYS_getrusage, "getrusage"},
                                                                              {SYS_times, "times"},
-                                                                             {SYS_wait4, "times"},
-                                                                             {SYS_waitid, "times"},
                                                                              {SYS_seccomp, "times"},
                                                                              {SYS_clock_gettime, "clock_gettime"},
                                                                              {SYS_prctl, "prctl"}}};
@@ -44,9 +42,10 @@ public:
 
     void search_data(uint64_t start, std::string_view data) {
         is_glibc_ |= data.contains("GLIBC_TUNABLES");
-        // A read has no check here.
-        for (auto name : {"/stat\0"sv, "/statm\0"sv, "/status\0"sv})
-            for_each_match(data, name, [&](size_t at) { has_other_way_ |= !data.substr(0, at).ends_with("/proc"); });
+        // A read has no check here, so a program that names its stat file or its directory in /proc keeps stopping.
+        for_each_match(data, "/stat\0"sv, [&](size_t at) { has_other_way_ |= !data.substr(0, at).ends_with("/proc"); });
+        for (auto path : {"/proc/self\0"sv, "/proc/self/\0"sv, "/proc/self/%"sv, "/proc/%d\0"sv, "/proc/%d/%"sv})
+            has_other_way_ |= data.contains(path);
         for (size_t at = 0; at < data.size(); at += sizeof(uint64_t)) {
             uint64_t word = 0;
             std::memcpy(&word, &data[at], sizeof word);

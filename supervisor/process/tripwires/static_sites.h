@@ -1,5 +1,5 @@
-// Finds the places at which a program that is linked statically with glibc can ask for usage. It has no symbols to go
-// by, so they are known by their instructions.
+// Finds the places at which a program that is linked statically with glibc can ask for its CPU time. It has no symbols
+// to go by, so they are known by their instructions.
 #pragma once
 #include "loader/procfs/maps.h"
 #include "loader/vdso/leave_vdsos.h"

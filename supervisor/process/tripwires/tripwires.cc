@@ -158,7 +158,7 @@ bool Tripwires::has_foreign_sites(HomeTid tid, const LibcPatch& patch) const {
 }
 
 bool Tripwires::arm_if_due(DeputyThread& t, const user_regs_struct& regs, const ProcessTable& table,
-                           DeputyInjector& injector) {
+                           DeputyInjector& injector, const std::function<bool()>& needs_only_own_time) {
     const bool is_behind_own_call = static_cast<int64_t>(regs.orig_rax) >= 0 && !hinders_patching(regs);
     if (is_armed() || calls_ < next_try_ || !is_behind_own_call) return true;
     const auto computing = computing_beside(t);
@@ -169,7 +169,8 @@ bool Tripwires::arm_if_due(DeputyThread& t, const user_regs_struct& regs, const 
     TraceeMemory memory(t.tid);
     auto maps = maps_of(t.tid);
     auto patch = LibcPatch::plan(memory, maps);
-    if (!patch && !may_read_processes_) patch = LibcPatch::plan_static(memory, maps, vdsos_of(t.tid));
+    is_static_ = !patch && needs_only_own_time();
+    if (is_static_) patch = LibcPatch::plan_static(memory, maps, vdsos_of(t.tid));
     if (!patch || has_foreign_sites(t.tid, *patch) || tracee::intercepts_own_calls(t.tid) ||
         !may_have_tripwires(*t.process, table) || would_miss_patch(t.tid, regs, *patch, maps))
         return true;
@@ -194,7 +195,7 @@ std::shared_ptr<Tripwires> Tripwires::for_child(const DeputyProcess& child) cons
     TraceeMemory memory(tid);
     Switches found;
     // If they are on, it shares its parent's memory.
-    if (!is_armed() || !read_object(memory, page_ + OMX_TRIPWIRE_SWITCHES, found) || found.owner ||
+    if (!is_armed() || is_static_ || !read_object(memory, page_ + OMX_TRIPWIRE_SWITCHES, found) || found.owner ||
         !LibcPatch::has_checks_at(memory, page_))
         return nullptr;
     auto its = std::make_shared<Tripwires>();

@@ -15,9 +15,9 @@ struct MapsEntry;
 
 class Tripwires {
 public:
-    explicit Tripwires(bool may_read_processes = true) : may_read_processes_(may_read_processes) {}
-
     [[nodiscard]] bool is_armed() const { return page_ != 0; }
+    // Those of a static program see neither reads nor waits.
+    [[nodiscard]] bool sees_only_own_time() const { return is_static_; }
     [[nodiscard]] bool has_check_at(uint64_t address) const;
     // Whether this thread may run without stopping at its calls.
     [[nodiscard]] bool spares(HomeTid tid) const { return is_armed() && !announced_.has(tid); }
@@ -25,7 +25,8 @@ public:
     void on_call_stop(HomeTid, const user_regs_struct&);
     void on_announcement(HomeTid tid, uint64_t stack) { announced_.add(tid, stack); }
     // Behind a successful call. Returns false if the thread has left its stop, and its record may be gone.
-    bool arm_if_due(DeputyThread&, const user_regs_struct&, const ProcessTable&, DeputyInjector&);
+    bool arm_if_due(DeputyThread&, const user_regs_struct&, const ProcessTable&, DeputyInjector&,
+                    const std::function<bool()>& needs_only_own_time);
     // At the first stop of a child. Gives null if it has to begin without.
     [[nodiscard]] std::shared_ptr<Tripwires> for_child(const DeputyProcess& child) const;
     void switch_off(HomeTid through);
@@ -38,8 +39,8 @@ private:
     [[nodiscard]] bool has_foreign_sites(HomeTid, const LibcPatch&) const;
     void switch_on(const DeputyProcess&, HomeTid through, uint64_t page);
 
-    bool may_read_processes_;
     uint64_t page_ = 0;
+    bool is_static_ = false;
     AnnouncedCalls announced_;
     std::map<HomeTid, user_regs_struct> in_call_;  // At the entry.
     std::set<uint64_t> sites_;                     // Of the calls before arming.

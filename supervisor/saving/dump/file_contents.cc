@@ -200,7 +200,7 @@ std::vector<SharedOutput> FileContents::shared_outputs(const OutsideHolders& out
     for (const auto& [index, source] : sources_) {
         const auto* data = std::get_if<SavedDataFile>(&objects_[index]);
         auto writers = data && data->is_output ? outside.writers_of(data->path.text()) : Writers::none;
-        if (writers != Writers::none) shared.push_back({index, writers == Writers::ancestors});
+        if (writers != Writers::none) shared.push_back({index, writers == Writers::others});
     }
     return shared;
 }

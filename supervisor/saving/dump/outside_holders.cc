@@ -5,6 +5,7 @@
 #include <sys/syscall.h>
 
 #include "loader/dump/held_files.h"
+#include "loader/os/cpu_usage.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
 #include "loader/procfs/mapped_file_id.h"
@@ -51,8 +52,11 @@ Writers OutsideHolders::writers_of(const std::string& path) const {
     for (auto [each, end] = descriptors_.equal_range(path); each != end; ++each) {
         auto [pid, number] = each->second;
         struct stat link{};
-        if (lstat(fmt::format("/proc/{}/fd/{}", pid.value, number).c_str(), &link) == 0 && (link.st_mode & S_IWUSR))
-            writers = std::max(writers, ancestors_.contains(pid) ? Writers::ancestors : Writers::others);
+        if (lstat(fmt::format("/proc/{}/fd/{}", pid.value, number).c_str(), &link) < 0 || !(link.st_mode & S_IWUSR))
+            continue;
+        bool is_bystander =
+            ancestors_.contains(pid) || read_proc_file(fmt::format("/proc/{}/io", pid.value)).contains("\nwchar: 0\n");
+        writers = std::max(writers, is_bystander ? Writers::bystanders : Writers::others);
     }
     return writers;
 }

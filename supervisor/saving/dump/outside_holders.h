@@ -9,8 +9,8 @@
 
 namespace omx {
 
-// The ancestors are those of the first member.
-enum class Writers : uint8_t { none, ancestors, others };
+// Bystanders are the ancestors of the first member, and processes that have never written anything, such as `sleep`.
+enum class Writers : uint8_t { none, bystanders, others };
 
 class OutsideHolders {
 public:

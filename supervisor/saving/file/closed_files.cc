@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <deque>
 #include <filesystem>
+#include <map>
 #include <set>
 
 #include "loader/os/access_time.h"
@@ -46,6 +47,14 @@ public:
     RecentFiles(int64_t since_ns, TransferMeter& meter, Visitor visit)
         : since_ns_(since_ns - kStampSlackNs), meter_(meter), visit_(std::move(visit)) {}
 
+    // Those below the working directories whose entries have changed since that time.
+    [[nodiscard]] std::vector<std::string> directories_changed_since(int64_t time_ns) const {
+        std::vector<std::string> changed;
+        for (const auto& [path, mtime_ns] : listed_)
+            if (mtime_ns > time_ns) changed.push_back(path);
+        return changed;
+    }
+
     // Returns false if it has met a bound. The temporary directories have bounds of their own.
     bool search(const std::vector<SearchedDirectory>& tops) {
         bool is_complete = true;
@@ -77,11 +86,14 @@ private:
     }
 
     bool list(const Pending& directory) {
-        if (!listed_.insert(directory.path).second) return true;
+        auto [listed, is_first] = listed_.try_emplace(directory.path);
+        if (!is_first) return true;
         std::unique_ptr<DIR, int (*)(DIR*)> listing(opendir(directory.path.c_str()), closedir);
         if (!listing) return true;
         int fd = dirfd(listing.get());
         keep_access_time(fd);
+        if (struct statx own{}; !directory.top->is_temporary && !directory.is_copy && get_facts(fd, ".", true, own))
+            listed->second = in_ns(own.stx_mtime);
         while (const auto* entry = readdir(listing.get())) {
             const char* name = std::data(entry->d_name);
             if (name == std::string_view(".") || name == std::string_view("..")) continue;
@@ -104,7 +116,7 @@ private:
     Visitor visit_;
 
     std::deque<Pending> pending_;
-    std::set<std::string> listed_;
+    std::map<std::string, int64_t> listed_;  // With the mtime, or 0.
     size_t entries_ = 0;
     std::chrono::steady_clock::time_point deadline_;
 };
@@ -137,10 +149,13 @@ std::vector<SearchedDirectory> directories_of(const SavedJob& job) {
 }
 
 // Empty if it is the same.
-std::string_view change_of(const NotedFile& noted, TransferMeter& meter) {
+std::string_view change_of(const NotedFile& noted, const std::string& last_line, TransferMeter& meter) {
     auto path = noted.path.text();
     struct statx now{};
     if (!get_facts(AT_FDCWD, path.c_str(), true, now)) return "it is missing";
+    if (S_ISREG(now.stx_mode) && now.stx_size == noted.bytes + last_line.size() &&
+        has_text_at(path, noted.bytes, last_line))
+        return "";
     bool is_same = (now.stx_mode & S_IFMT) == noted.type;
     if (is_same && noted.type != S_IFDIR)
         is_same = now.stx_size == noted.bytes &&
@@ -172,14 +187,16 @@ ClosedFileChanges compare_closed_files(const SavedJob& job, bool has_run_on,
     std::set<std::string> known;
     for (const auto& object : job.objects)
         if (const auto* data = std::get_if<SavedDataFile>(&object)) known.insert(data->path.text());
-    auto line = [](const std::string& path, std::string_view change) {
+    std::set<std::string> explained;
+    auto line = [&](const std::string& path, std::string_view change) {
+        explained.insert({path, path.substr(0, path.rfind('/'))});
         return fmt::format("{}: {}", printable(path), change);
     };
     ClosedFileChanges changes;
     for (const auto& noted : search.files) {
         auto path = noted.path.text();
         if (!known.insert(path).second) continue;
-        if (auto change = change_of(noted, meter); !change.empty() && !is_exempt(path))
+        if (auto change = change_of(noted, job.notes.last_line.text(), meter); !change.empty() && !is_exempt(path))
             changes.differing.push_back(line(path, change));
     }
     // A save that has met a bound has not noted all that had changed before it.
@@ -187,11 +204,19 @@ ClosedFileChanges compare_closed_files(const SavedJob& job, bool has_run_on,
     auto add_new = [&](const std::string& path, const struct statx& facts, const SearchedDirectory& top) {
         // All programs leave files there, and the job has made none since.
         bool is_of_others = !has_run_on && top.is_temporary && top.path.text() == kCommonTemporary;
-        if (known.contains(path) || is_of_others || is_exempt(path)) return;
+        if (known.contains(path) || is_of_others) return;
+        explained.insert(path.substr(0, path.rfind('/')));
+        if (is_exempt(path)) return;
         bool is_old = (facts.stx_mask & STATX_BTIME) && in_ns(facts.stx_btime) < since_ns - kStampSlackNs;
         (is_old ? changes.differing : changes.added).push_back(line(path, is_old ? "it has changed" : "it is new"));
     };
-    changes.is_complete = RecentFiles(since_ns, meter, add_new).search(search.directories) && search.is_complete;
+    RecentFiles recent(since_ns, meter, add_new);
+    changes.is_complete = recent.search(search.directories) && search.is_complete;
+    // Nothing else shows that a file from before the job has gone.
+    for (const auto& path :
+         has_run_on ? recent.directories_changed_since(job.machine.realtime_ns) : std::vector<std::string>())
+        if (!explained.contains(path) && !is_exempt(path))
+            changes.differing.push_back(line(path, "it has had a file removed or renamed"));
     std::ranges::sort(changes.added);
     std::ranges::sort(changes.differing);
     return changes;

@@ -1,5 +1,6 @@
 #include "supervisor/saving/file/file_digests.h"
 
+#include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -7,6 +8,7 @@
 #include <xxhash.h>
 
 #include "protocol/base/file_systems.h"
+#include "protocol/base/unique_fd.h"
 
 namespace omx {
 
@@ -37,6 +39,12 @@ Result<PageDigest> checksum_of_file(int fd, uint64_t bytes, TransferMeter& meter
     }
     auto [low, high] = XXH3_128bits_digest(&state);
     return PageDigest{low, high};
+}
+
+bool has_text_at(const std::string& path, uint64_t offset, const std::string& text) {
+    UniqueFd file(text.empty() ? -1 : open(path.c_str(), O_RDONLY | O_CLOEXEC));
+    std::string found(text.size(), '\0');
+    return file && read_fully(file.get(), std::as_writable_bytes(std::span(found)), offset) && found == text;
 }
 
 Status read_fully(int fd, std::span<std::byte> into, uint64_t offset) {

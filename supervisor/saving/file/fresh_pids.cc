@@ -21,9 +21,10 @@ pid_t first_fresh_pid(const std::vector<PidRange>& used, pid_t pid_max, uint32_t
         }
         next = std::max(next, std::min(last, pid_max) + 1);
     }
-    if (length < pid_max / 16) return kLowest + static_cast<pid_t>(chance % static_cast<uint32_t>(pid_max - kLowest));
+    if (length < std::max(pid_max / 16, 8))
+        return kLowest + static_cast<pid_t>(chance % static_cast<uint32_t>(pid_max - kLowest));
     // Whoever has used the pids below the range may have gone on, and this job needs room above.
-    return start + length / 8 + static_cast<pid_t>(chance % static_cast<uint32_t>(length * 5 / 8));
+    return start + length / 8 + static_cast<pid_t>(chance % static_cast<uint32_t>(length * 5 / 8 + 1));
 }
 
 }  // namespace omx

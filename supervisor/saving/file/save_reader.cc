@@ -56,9 +56,15 @@ Result<SaveReader> SaveReader::read(UniqueFd file) {
 
 void SaveReader::mark(JobFate fate) const {
     struct stat facts{};
-    if (header_.version == 1 || header_.fate == fate || fstat(fd(), &facts) < 0 || !(facts.st_mode & S_IWUSR)) return;
+    if (header_.version == 1 || fstat(fd(), &facts) < 0 || !(facts.st_mode & S_IWUSR)) return;
     UniqueFd file(::open(fmt::format("/proc/self/fd/{}", fd()).c_str(), O_WRONLY | O_CLOEXEC | O_DSYNC));
     std::ignore = pwrite(file.get(), &fate, sizeof fate, SaveHeader::kFateAt);
+}
+
+bool is_save_file(const std::string& path) {
+    UniqueFd file(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NOFOLLOW));
+    std::string magic(SaveHeader::kMagic.size(), ' ');
+    return read_fully(file.get(), std::as_writable_bytes(std::span(magic)), 0) && magic == SaveHeader::kMagic;
 }
 
 void mark_save(const std::string& path, const std::string& job_id, JobFate fate) {

@@ -40,6 +40,8 @@ private:
 
 // Opens without waiting for a FIFO, and takes an flock of that kind. It fails if another command has the file.
 Result<UniqueFd> open_save_file(const std::string& path, int access);
+// By its first bytes.
+bool is_save_file(const std::string& path);
 // Does nothing unless the file has a save of that job.
 void mark_save(const std::string& path, const std::string& job_id, JobFate);
 // Adds a page to the runs, behind all others.

@@ -26,10 +26,7 @@ Status check_save_target(const std::string& path) {
         if (struct stat output{};
             fstat(fd, &output) == 0 && output.st_dev == facts.st_dev && output.st_ino == facts.st_ino)
             return fail("it is the command's own output");
-    UniqueFd file(::open(real.c_str(), O_RDONLY | O_CLOEXEC));
-    std::string magic(SaveHeader::kMagic.size(), ' ');
-    std::ignore = read_fully(file.get(), std::as_writable_bytes(std::span(magic)), 0);
-    if (facts.st_size == 0 || magic == SaveHeader::kMagic) return {};
+    if (facts.st_size == 0 || is_save_file(real)) return {};
     return fail("it exists, and is not a file of `omxsup save`; remove it or choose another name");
 }
 

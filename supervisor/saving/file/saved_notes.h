@@ -45,8 +45,8 @@ struct FileSearch {
 // A process outside the job had this output open for writing.
 struct SharedOutput {
     uint32_t object = 0;
-    bool is_only_ancestor = false;  // Such as the script that has started the job.
-    OMX_FIELDS(object, is_only_ancestor)
+    bool has_other_writer = false;  // Otherwise they only wait, as the script does that has started the job.
+    OMX_FIELDS(object, has_other_writer)
 };
 
 struct SavedNotes {
@@ -54,7 +54,8 @@ struct SavedNotes {
     FileSearch search;
     std::vector<SharedOutput> shared_outputs;
     RawText last_line;  // What omxsup has written to the job's stderr after this save.
-    OMX_FIELDS(past, search, shared_outputs, last_line)
+    RawText own_file;   // Of --save-to.
+    OMX_FIELDS(past, search, shared_outputs, last_line, own_file)
 };
 
 }  // namespace omx

@@ -53,9 +53,10 @@ AutomaticSaves::~AutomaticSaves() {
     release_file_at_end();
     if (saver_) loop_.unwatch_readable(saver_.get());
     on_frozen();
-    if (setup_.founds_job && is_on() && !setup_.saves.has_file && KnownProcess::of(setup_.command))
-        report_.say(fmt::format("the job will not be saved to {}, because its command runs untraced",
-                                printable(setup_.saves.file)));
+    if (setup_.founds_job && is_on() && KnownProcess::of(setup_.command))
+        report_.say(fmt::format(
+            "the job will not be saved to {} from now on, because its command runs untraced or in another job",
+            printable(setup_.saves.file)));
 }
 
 void AutomaticSaves::release_file_at_end() {
@@ -64,10 +65,13 @@ void AutomaticSaves::release_file_at_end() {
     const auto& tally = report_.tally();
     if (!tally.wait_status() || !setup_.founds_job || std::exchange(has_released_file_, true)) return;
     auto claim = std::move(setup_.save_claim);
-    // A signal may have ended a worker, and the command with it.
-    bool is_cut_short = is_command_ending_ || tally.is_cancelled() || tally.is_killed() || tally.lost() ||
-                        (has_met_signal_ && tally.wait_status() != 0);
-    if (!is_cut_short && is_own_exit(tally.wait_status()))
+    int status = tally.wait_status().value_or(0);
+    // A signal may have ended a worker, and the command with it. A shell passes that on as a status above 128.
+    bool is_cut_short =
+        tally.is_cancelled() || tally.is_killed() || tally.lost() ||
+        (status == 0 ? has_met_signal_ && is_command_ending_
+                     : has_met_signal_ || is_command_ending_ || !WIFEXITED(status) || WEXITSTATUS(status) > 128);
+    if (!is_cut_short)
         std::ignore = spawn_saver(setup_, SaverOrder::Task::mark_finished, {}, {claim.get(), saver_.get()});
 }
 
@@ -125,6 +129,7 @@ bool AutomaticSaves::holds_back(const DeputyThread& t, const siginfo_t& info) {
     // A shutdown may end the reader first.
     if (signal == SIGPIPE && (!held_.empty() || has_broken_output(setup_.command)))
         give_up("the job has met a broken output");
+    if (signal == SIGINT || signal == SIGQUIT) tell_leader(SaveNotice::interrupted);
     bool is_interrupt = (signal == SIGINT || signal == SIGQUIT) && p.pid == setup_.command;
     if (!is_interrupt && signal != SIGTERM && signal != SIGHUP) return false;
     // Even for SIGHUP most handlers clean up and exit, as those of make, sort and Java do.
@@ -164,8 +169,9 @@ void AutomaticSaves::tell_leader(SaveNotice notice) {
 
 void AutomaticSaves::on_notice(SaveNotice notice) {
     if (notice == SaveNotice::check_guests) return checks_.check_guests();
+    has_met_signal_ |= notice == SaveNotice::save_now || notice == SaveNotice::interrupted;
+    if (notice == SaveNotice::interrupted) return;
     if (notice == SaveNotice::save_now) {
-        has_met_signal_ = true;
         if (is_on() && report_.tally().is_partial())
             give_up("a part of the job has run untraced, and the signal may have ended that");
         checks_.forget_obstacles();

@@ -8,6 +8,7 @@
 
 #include "loader/os/access_time.h"
 #include "supervisor/saving/file/file_digests.h"
+#include "supervisor/saving/file/save_claim.h"
 
 namespace omx {
 namespace {
@@ -34,15 +35,9 @@ Status check_path(const SavedPath& saved, const FileTerms& terms) {
     if (path.starts_with("/proc/")) return {};
     if (lstat(path.c_str(), &facts) < 0)
         return fail(errno == ENOENT ? "it is missing, and has to be made again" : std::strerror(errno));
-    if (saved.listed_inode && saved.listed_inode != facts.st_ino && !terms.accepted.contains(path))
+    if (saved.listed_inode && saved.listed_inode != facts.st_ino && !terms.accepted.contains(real_path_of(path)))
         return fail("the job is in the middle of listing it, and it is another directory now");
     return {};
-}
-
-bool ends_with_line(const SavedDataFile& data, const std::string& line) {
-    UniqueFd file(open(data.path.text().c_str(), O_RDONLY | O_CLOEXEC));
-    std::string end(line.size(), '\0');
-    return read_fully(file.get(), std::as_writable_bytes(std::span(end)), data.stamp.bytes) && end == line;
 }
 
 // Beside the output, the job itself might take the rest for one of its results.
@@ -92,7 +87,9 @@ Result<ChangedFiles> ChangedFiles::check(SavedJob& job, FileTerms terms, Transfe
     if (lines.empty()) return changed;
     std::string list = "files of the job have changed since it was saved:";
     for (const auto& line : lines) list += line;
-    return fail(list + "\nput them back, or let the job go on with a file as it is now by --accept PATH");
+    return fail(
+        list +
+        "\nput them back, or let the job go on with a file as it is now, and at its old offset, by --accept PATH");
 }
 
 Status ChangedFiles::check_data_file(uint32_t object, TransferMeter& meter) {
@@ -100,7 +97,7 @@ Status ChangedFiles::check_data_file(uint32_t object, TransferMeter& meter) {
     auto path = data.path.text();
     auto growth = growth_of(data, meter);
     if (growth == 0U) return {};
-    bool is_accepted = terms_.accepted.contains(path);
+    bool is_accepted = terms_.accepted.contains(real_path_of(path));
     // If its directory is gone too, so are files that the job had closed.
     bool is_lost = !growth && growth.error().code == ENOENT &&
                    (is_accepted || ((has_rebooted_ || is_shared_memory_file(path)) &&
@@ -108,7 +105,7 @@ Status ChangedFiles::check_data_file(uint32_t object, TransferMeter& meter) {
     auto last_line = job_.notes.last_line.text();
     if (data.has_copy && (is_lost || is_semaphore_file(path)))
         deleted_.push_back(data);
-    else if (data.is_output && growth == last_line.size() && ends_with_line(data, last_line))
+    else if (data.is_output && growth == last_line.size() && has_text_at(path, data.stamp.bytes, last_line))
         with_last_line_.push_back(data);
     else if (is_accepted)
         return accept(object, growth ? Error() : growth.error());
@@ -135,9 +132,12 @@ Status ChangedFiles::on_growth(uint32_t object, uint64_t bytes) {
         return {};
     }
     if (!others_) others_.emplace(std::vector<SavedProcess>{{.home_pid = getpid()}});
-    if ((sharing != shared.end() && !sharing->is_only_ancestor) ||
+    if ((sharing != shared.end() && sharing->has_other_writer) ||
         others_->writers_of(data.path.text()) == Writers::others)
-        return refuse(", and is not cut because a process outside the job has had it open for writing too");
+        return refuse(
+            fmt::format(", and is not cut because a process outside the job has had it open for writing too; if the "
+                        "new part is the job's, cut the file to {} bytes yourself",
+                        data.stamp.bytes));
     if (!terms_.may_truncate) return refuse("; --truncate-outputs moves those into a file beside the save");
     grown_.push_back(data);
     return {};
@@ -207,9 +207,13 @@ Status ChangedFiles::recreate(SaveReader& reader, TransferMeter& meter) const {
 }
 
 Status ChangedFiles::truncate() {
-    for (const auto& data : with_last_line_)
-        if (::truncate(data.path.text().c_str(), static_cast<off_t>(data.stamp.bytes)) < 0)
-            return fail_errno(printable(data.path.text()));
+    for (const auto& data : with_last_line_) {
+        auto path = data.path.text();
+        std::error_code error;
+        if (std::filesystem::file_size(path, error) != data.stamp.bytes + job_.notes.last_line.bytes.size())
+            return fail(printable(path) + " has changed during the restore");
+        if (::truncate(path.c_str(), static_cast<off_t>(data.stamp.bytes)) < 0) return fail_errno(printable(path));
+    }
     for (const auto& data : grown_) {
         auto path = printable(data.path.text());
         auto rest = move_end_aside(data, terms_.save_file);
