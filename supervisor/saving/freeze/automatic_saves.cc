@@ -53,7 +53,9 @@ AutomaticSaves::~AutomaticSaves() {
     release_file_at_end();
     if (saver_) loop_.unwatch_readable(saver_.get());
     on_frozen();
-    if (setup_.founds_job && is_on() && KnownProcess::of(setup_.command))
+    // At a shutdown the line might change an output that the last save has recorded.
+    bool has_last_save = has_met_signal_ && setup_.saves.has_file;
+    if (setup_.founds_job && is_on() && !has_last_save && KnownProcess::of(setup_.command))
         report_.say(fmt::format(
             "the job will not be saved to {} from now on, because its command runs untraced or in another job",
             printable(setup_.saves.file)));
