@@ -112,7 +112,7 @@ def case_a_restored_childs_unlimited_stack_grows(ctx):
 
 
 def case_a_job_with_an_ambient_capability_is_restored(ctx):
-    if os.getuid() != 0 or ctx.user.uid == 0:
+    if os.getuid() != 0 or not as_user(ctx.user):
         ctx.skip("root has to give the capability to an ordinary user")
     saves = Saves(ctx)
     desktop = {"before": [*as_user(ctx.user), "--inh-caps=+wake_alarm", "--ambient-caps=+wake_alarm"],

@@ -64,6 +64,18 @@ def case_a_save_keeps_that_of_another_unfinished_job(ctx):
     expect_restored(saves, "word", "first")
 
 
+def case_a_new_job_keeps_the_save_of_one_that_has_failed(ctx):
+    saves = Saves(ctx)
+    saves.save_and_end(saves.answerer("word = 'first'"))
+    kept = saves.file.with_name(f"job.omx.{saves.info()['id']}")
+    saves.finish(saves.restore())
+    job = saving_job(saves, "")
+    job.terminate()
+    is_ended(saves, job, -signal.SIGKILL, err=f"that is now {kept}")
+    saves.file = kept
+    expect_restored(saves, "word", "first")
+
+
 def case_a_restore_spares_a_later_save_and_marks_none_when_it_fails(ctx):
     saves = Saves(ctx)
     saves.save_and_end(saves.answerer())

@@ -197,8 +197,9 @@ Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions
     for (auto pid : pids) std::ignore = ask_to_move(pid, Wish::away);
     auto status = proxy.await_end(init->statuses());
     init->release();
-    // A job that saves itself knows better. Here another status may be that of an interrupted program.
-    if (status == 0 && marks_file && options.saves.file.empty()) mark_save(given.file, id, JobFate::finished);
+    // A job that saves itself knows better, and so does a save that has killed it.
+    auto end = fate_by_status(status.value_or(SIGKILL));
+    if (end != JobFate::ran_on && marks_file && options.saves.file.empty()) mark_save(given.file, id, end);
     return status.value_or(has_root ? SIGKILL : 0);
 }
 

@@ -61,7 +61,7 @@ bool lacks_its_input(const SavedJob& job) {
 
 std::string_view what_job_did(const SavedJob& job, JobFate fate) {
     if (fate == JobFate::finished) return "ran on to its end";
-    if (fate == JobFate::ran_on) return "ran on";
+    if (fate == JobFate::ran_on || fate == JobFate::failed) return "ran on";
     return fate == JobFate::unknown && job.options.saves_itself && job.options.save_every_s ? "may have run on" : "";
 }
 

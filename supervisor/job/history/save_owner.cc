@@ -31,19 +31,21 @@ bool is_same_job(const SavedJob& one, const SavedJob& other) {
 JobFate fate_of(const SaveReader& reader, const std::string& path) {
     auto fate = reader.header().fate;
     auto history = JobHistory::of_user();
-    if (fate == JobFate::finished || !history) return fate;
+    if (fate >= JobFate::finished || !history) return fate;
     auto records = history->read().jobs;
     auto newest_first = std::views::reverse(records);
     auto last =
         std::ranges::find(newest_first, reader.job().id, [](const JobRecord& each) { return each.identity.id; });
     if (last == newest_first.end()) return fate;
-    // A job marks its own file. Of another job nobody knows whether a signal has made it fail.
-    bool marks_itself =
-        fate != JobFate::unknown && reader.job().options.saves_itself &&
-        std::filesystem::path(last->save_file).filename() == printable(real_path_of(path).filename().string());
-    if (!marks_itself && last->state == JobRecord::kEnded && !last->lost && last->wait_status == 0)
-        return JobFate::finished;
     bool is_later_run = std::cmp_greater(last->identity.started_ms, reader.job().machine.realtime_ns / 1'000'000);
+    bool has_same_name =
+        std::filesystem::path(last->save_file).filename() == printable(real_path_of(path).filename().string());
+    // A job marks its own file.
+    bool marks_itself =
+        fate != JobFate::unknown && reader.job().options.saves_itself && (!is_later_run || has_same_name);
+    if (!marks_itself && last->state == JobRecord::kEnded && !last->lost && last->wait_status &&
+        fate_by_status(*last->wait_status) != JobFate::ran_on)
+        return fate_by_status(*last->wait_status);
     return is_later_run ? JobFate::ran_on : fate;
 }
 
@@ -53,7 +55,7 @@ Status check_save_is_free(const std::string& path, const SavedJob* restored) {
     if (!reader) return fail(reader.error().what + "; remove it or choose another name");
     const auto& job = reader->job();
     bool is_outdated = restored && restored->id == job.id && restored->machine.realtime_ns >= job.machine.realtime_ns;
-    if (is_outdated || fate_of(*reader, path) == JobFate::finished) return {};
+    if (is_outdated || fate_of(*reader, path) >= JobFate::finished) return {};
     return fail(fmt::format(
         "it has the save of job {} from {}, which has not finished; continue that with `omxsup restore {}`, or remove "
         "the file to begin anew",

@@ -11,7 +11,8 @@ JobFate fate_of(const SaveReader&, const std::string& path);
 // Fails if the file has the save of an unfinished job, unless `restored` is a later one of that job. Errors do not name
 // the file.
 Status check_save_is_free(const std::string& path, const SavedJob* restored);
-// Gives such a save a second name before `replacement` takes its place. Returns a sentence about that, or none.
+// Gives such a save, or that of a failed job, a second name before `replacement` takes its place. Returns a sentence
+// about that, or none.
 Result<std::string> keep_unfinished_save(const std::string& path, const SavedJob& replacement);
 
 }  // namespace omx

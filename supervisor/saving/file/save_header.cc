@@ -1,5 +1,7 @@
 #include "supervisor/saving/file/save_header.h"
 
+#include <sys/wait.h>
+
 #include <algorithm>
 #include <bit>
 
@@ -7,6 +9,11 @@
 #include "supervisor/saving/file/file_digests.h"
 
 namespace omx {
+
+JobFate fate_by_status(int wait_status) {
+    if (wait_status == 0) return JobFate::finished;
+    return WIFEXITED(wait_status) && WEXITSTATUS(wait_status) <= 128 ? JobFate::failed : JobFate::ran_on;
+}
 
 Bytes SaveHeader::encode() const {
     Bytes page;
@@ -37,7 +44,7 @@ Result<SaveHeader> SaveHeader::decode(View page, uint64_t real_file_bytes) {
                       version,
                       static_cast<JobFate>(page[kFateAt])};
     auto fate = std::to_underlying(header.fate);
-    bool has_sound_fate = version == 1 ? fate == 0 : std::has_single_bit(fate) && header.fate <= JobFate::finished;
+    bool has_sound_fate = version == 1 ? fate == 0 : std::has_single_bit(fate) && header.fate <= JobFate::failed;
     if (!has_sound_fate || !std::ranges::equal(header.encode(), page)) return fail("its header is damaged");
     if (header.file_bytes > kMostFileBytes || header.manifest_bytes > kMostManifestBytes)
         return fail("it is larger than the limit of 1 TiB");

@@ -6,8 +6,12 @@
 namespace omx {
 
 // What has become of the job since its save. It is one byte behind the checksum, so that it can change while others
-// read the file. Version 1 does not tell.
-enum class JobFate : uint8_t { unknown = 0, ran_on = 1, ended_with_save = 2, finished = 4 };
+// read the file. Version 1 does not tell. A job that has `failed` has exited by itself, but perhaps because of a
+// signal.
+enum class JobFate : uint8_t { unknown = 0, ran_on = 1, ended_with_save = 2, finished = 4, failed = 8 };
+
+// Of a job whose signals nobody has watched. A shell passes on its child's death as a status above 128.
+JobFate fate_by_status(int wait_status);
 
 struct SaveHeader {
     static constexpr uint32_t kVersion = 2, kFateAt = 80;

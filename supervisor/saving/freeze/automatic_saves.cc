@@ -15,6 +15,7 @@
 #include "supervisor/process/records/dispositions.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
+#include "supervisor/saving/file/save_header.h"
 
 namespace omx {
 namespace {
@@ -68,11 +69,10 @@ void AutomaticSaves::release_file_at_end() {
     if (!tally.wait_status() || !setup_.founds_job || std::exchange(has_released_file_, true)) return;
     auto claim = std::move(setup_.save_claim);
     int status = tally.wait_status().value_or(0);
-    // A signal may have ended a worker, and the command with it. A shell passes that on as a status above 128.
-    bool is_cut_short =
-        tally.is_cancelled() || tally.is_killed() || tally.lost() ||
-        (status == 0 ? has_met_signal_ && is_command_ending_
-                     : has_met_signal_ || is_command_ending_ || !WIFEXITED(status) || WEXITSTATUS(status) > 128);
+    // A signal may have ended a worker, and the command with it.
+    bool is_by_signal = status == 0 ? has_met_signal_ && is_command_ending_ : has_met_signal_ || is_command_ending_;
+    bool is_cut_short = is_by_signal || tally.is_cancelled() || tally.is_killed() || tally.lost() ||
+                        fate_by_status(status) == JobFate::ran_on;
     if (!is_cut_short)
         std::ignore = spawn_saver(setup_, SaverOrder::Task::mark_finished, {}, {claim.get(), saver_.get()});
 }
