@@ -35,11 +35,11 @@ vdso = custom_target('vdso.so', input: ['vdso/vdso.c', 'vdso/note.S', 'vdso/wait
 
 # It is preloaded into programs with musl or any glibc. Linking it with this machine's would bind it to that version.
 wide = custom_target('wide.so', output: 'wide.so',
-  input: ['wide/affinity.c', 'wide/counts.c', 'wide/hidden_function.c', 'wide/python.c', 'wide/settings.c'],
+  input: ['wide/affinity.c', 'wide/counts.c', 'wide/loaded_code.c', 'wide/python.c', 'wide/settings.c'],
   depend_files: files('wide/library.h', 'wide/wide.h', 'wide/adapt_dask.py', 'wide/adapt_psutil.py', 'stub/calls.h'),
   command: meson.get_compiler('c').cmd_array() + c_warnings + ['-std=c11', '-O2',
     '-fPIC', '-shared', '-s', '-fvisibility=hidden', '-fno-stack-protector', '-Wl,-z,noseparate-code',
-    '-nostdlib', '-Wl,-z,initfirst', '-I' + meson.project_source_root(), '-o', '@OUTPUT@', '@INPUT@'])
+    '-nostdlib', '-Wl,-z,initfirst,-z,now', '-I' + meson.project_source_root(), '-o', '@OUTPUT@', '@INPUT@'])
 
 # It is not linked with the C library, so that its symbols ask for no version of that.
 ucx = custom_target('ucx_over_tcp.so', input: 'mpi/ucx_over_tcp.c', output: 'ucx_over_tcp.so',

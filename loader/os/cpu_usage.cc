@@ -20,6 +20,20 @@ std::string read_proc_file(const std::string& path) {
     return text;
 }
 
+std::vector<std::string> records_of(HomePid pid, std::string_view file, char separator) {
+    std::istringstream text(read_proc_file(fmt::format("/proc/{}/{}", pid.value, file)));
+    std::vector<std::string> records;
+    for (std::string record; std::getline(text, record, separator);) records.push_back(record);
+    return records;
+}
+
+std::string variable_of(HomePid pid, std::string_view name) {
+    const auto label = fmt::format("{}=", name);
+    for (const auto& entry : records_of(pid, "environ"))
+        if (entry.starts_with(label)) return entry.substr(label.size());
+    return {};
+}
+
 std::optional<ThreadTimes> thread_times(HomePid pid, HomeTid tid) {
     std::istringstream text(read_proc_file(fmt::format("/proc/{}/task/{}/schedstat", pid.value, tid.value)));
     uint64_t running_ns = 0, waiting_ns = 0, turns = 0;

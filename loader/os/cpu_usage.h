@@ -11,6 +11,11 @@ namespace omx {
 // The whole file, or nothing if it cannot be read.
 std::string read_proc_file(const std::string& path);
 
+// The entries of a file such as "cmdline" in /proc/PID.
+std::vector<std::string> records_of(HomePid, std::string_view file, char separator = '\0');
+// As the process has got it at its exec. Empty if it has none.
+std::string variable_of(HomePid, std::string_view name);
+
 struct ThreadTimes {
     double running_s = 0;
     double waiting_s = 0;  // On a run queue.

@@ -1,6 +1,7 @@
 """Gives psutil figures for each CPU that the program counts. Those of the added CPUs repeat the real ones.
 
-python.c runs this at the top of psutil._pslinux, before psutil takes its first sample. It must work from Python 3.6 on.
+python.c runs this at the top of psutil._pslinux, before psutil takes its first sample. It must work from Python 3.6 on,
+and may import only what the interpreter always has.
 """
 import io
 import sys
@@ -45,3 +46,7 @@ def adapt(home_cpus: int, cpus: int) -> None:
             return io.BytesIO(with_added_cpus(file.read(), cpus))
 
     module.open_binary = open_binary
+    # The library shows the cluster only to the interpreter, and not to an extension.
+    os = module.os
+    module.cext.proc_cpu_affinity_get = lambda pid: sorted(os.sched_getaffinity(pid))
+    module.cext.proc_cpu_affinity_set = os.sched_setaffinity

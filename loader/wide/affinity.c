@@ -2,13 +2,8 @@
 #include "loader/wide/library.h"
 
 #include <errno.h>
-#include <pthread.h>
-#include <string.h>
 #include <sys/syscall.h>
 #include <unistd.h>
-
-// Since this version of glibc the functions take the size of the set.
-static const char sized_version[] = "GLIBC_2.3.4";
 
 // What this thread has last asked for, and the affinity that this gave it.
 static PER_THREAD cpu_set_t chosen, granted;
@@ -27,13 +22,13 @@ static cpu_set_t in_usual_size(size_t bytes, const cpu_set_t* set) {
 }
 
 // Scripts count from 0, whichever CPUs they really have.
-static bool is_in_cluster(size_t cpu) { return cpu < settings.cpus || CPU_ISSET(cpu, &settings.shown); }
+static bool is_in_cluster(size_t cpu) { return cpu < settings.pinnable_cpus || CPU_ISSET(cpu, &settings.shown); }
 
 // Deals the cluster's CPUs out to the real ones. Returns false if the set has none of them.
 static bool fold(size_t bytes, const cpu_set_t* set, cpu_set_t* folded) {
     cpu_set_t wanted = in_usual_size(bytes, set);
     CPU_ZERO(folded);
-    for (size_t cpu = 0, real = 0; cpu < settings.cpus; cpu++, real++) {
+    for (size_t cpu = 0, real = 0; cpu < settings.pinnable_cpus; cpu++, real++) {
         while (!CPU_ISSET(real, &settings.own)) real = (real + 1) % CPU_SETSIZE;
         if (CPU_ISSET(cpu, &wanted)) CPU_SET(real, folded);
     }
@@ -77,7 +72,7 @@ EXPORTED int sched_setaffinity(pid_t pid, size_t bytes, const cpu_set_t* set) {
 }
 
 EXPORTED int pthread_setaffinity_np(pthread_t thread, size_t bytes, const cpu_set_t* set) {
-    int (*real)(pthread_t, size_t, const cpu_set_t*) = hidden_function(__func__, sized_version, CALLER);
+    int (*real)(pthread_t, size_t, const cpu_set_t*) = loaded_code()->set_affinity;
     if (!real) return ENOSYS;
     cpu_set_t folded;
     int error = real(thread, bytes, set);
@@ -86,7 +81,7 @@ EXPORTED int pthread_setaffinity_np(pthread_t thread, size_t bytes, const cpu_se
 
 static bool has_real_cpu(size_t bytes, const cpu_set_t* set) {
     cpu_set_t wanted = in_usual_size(bytes, set);
-    long machines = real_sysconf(_SC_NPROCESSORS_ONLN);
+    long machines = loaded_code()->sysconf(_SC_NPROCESSORS_ONLN);
     for (long cpu = 0; cpu < CPU_SETSIZE; cpu++)
         if (CPU_ISSET(cpu, &wanted) && (cpu < machines || CPU_ISSET(cpu, &settings.own))) return true;
     return false;
@@ -94,7 +89,7 @@ static bool has_real_cpu(size_t bytes, const cpu_set_t* set) {
 
 // The kernel judges this set only inside pthread_create, which is too late for a second attempt.
 EXPORTED int pthread_attr_setaffinity_np(pthread_attr_t* attributes, size_t bytes, const cpu_set_t* set) {
-    int (*real)(pthread_attr_t*, size_t, const cpu_set_t*) = hidden_function(__func__, sized_version, CALLER);
+    int (*real)(pthread_attr_t*, size_t, const cpu_set_t*) = loaded_code()->set_initial_affinity;
     if (!real) return ENOSYS;
     cpu_set_t folded;
     bool is_folded = !has_real_cpu(bytes, set) && fold(bytes, set, &folded);

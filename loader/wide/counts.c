@@ -2,65 +2,72 @@
 // get the real number.
 #include "loader/wide/library.h"
 
-#include <link.h>
+#include <fcntl.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <sys/sysinfo.h>
 #include <unistd.h>
 
+#include "loader/stub/calls.h"
 #include "loader/wide/wide.h"
-
-static const char* const parts_of_programs[] = {"libpython", "_psutil_linux", NULL};
-static const char* const thread_pools[] = {"libgomp", "libomp", "libiomp", "blas", "libblis", "libmkl", "libtbb", NULL};
-static const char* const octaves_numerics[] = {"liboctave.", NULL};
 
 static PER_THREAD bool is_in_octaves_nproc;
 
-struct search {
-    ElfW(Addr) address;
-    const char* path;
-    unsigned objects;
+// A line of /proc/self/maps.
+struct mapping {
+    uintptr_t bounds[2];
+    size_t field, length;
+    char name[256];  // What follows the last slash.
 };
 
-static int match_object(struct dl_phdr_info* object, size_t size, void* data) {
-    (void)size;
-    struct search* search = data;
-    for (int i = 0; i < object->dlpi_phnum; i++) {
-        const ElfW(Phdr)* part = &object->dlpi_phdr[i];
-        if (part->p_type == PT_LOAD && search->address - object->dlpi_addr - part->p_vaddr < part->p_memsz)
-            search->path = search->objects ? object->dlpi_name : "";
+static void add_letter(struct mapping* mapping, char letter) {
+    if (letter == '-' || letter == ' ') mapping->field++;
+    if (mapping->field < 2 && letter != '-')
+        mapping->bounds[mapping->field] =
+            mapping->bounds[mapping->field] * 16 + (uintptr_t)(letter <= '9' ? letter - '0' : letter - 'a' + 10);
+    if (letter == '/') mapping->length = 0;
+    if (mapping->length + 1 < sizeof mapping->name) mapping->name[mapping->length++] = letter;
+    mapping->name[mapping->length] = '\0';
+}
+
+static bool find_mapping(const void* address, struct mapping* mapping) {
+    const long maps = omx_call2(SYS_open, (uint64_t)"/proc/self/maps", O_RDONLY | O_CLOEXEC);
+    if (omx_failed(maps)) return false;
+    bool is_found = false;
+    char text[1024];
+    for (long bytes = 1; bytes > 0 && !is_found;) {
+        bytes = omx_call3(SYS_read, (uint64_t)maps, (uint64_t)text, sizeof text);
+        for (long i = 0; i < bytes && !is_found; i++) {
+            add_letter(mapping, text[i]);
+            is_found = text[i] == '\n' && is_within((struct range){mapping->bounds[0], mapping->bounds[1]}, address);
+            if (text[i] == '\n' && !is_found) *mapping = (struct mapping){0};
+        }
     }
-    search->objects++;
-    return search->path != NULL;
+    omx_call2(SYS_close, (uint64_t)maps, 0);
+    return is_found;
 }
 
-// The name is empty for the program itself, which comes first.
-static const char* file_name_at(void* address) {
-    struct search search = {(ElfW(Addr))address, NULL, 0};
-    if (!dl_iterate_phdr(match_object, &search)) return "generated code";
-    const char* slash = strrchr(search.path, '/');
-    return slash ? slash + 1 : search.path;
-}
-
-bool are_in_one_file(void* code, void* other_code) { return strcmp(file_name_at(code), file_name_at(other_code)) == 0; }
-
-static bool is_among(const char* name, const char* const* parts) {
-    for (; *parts; parts++)
-        if (strstr(name, *parts)) return true;
+static bool may_size_threads(const void* caller) {
+    static const char* const libraries[] = {"libgomp", "libomp", "libiomp", "blas", "libblis", "libmkl", "libtbb"};
+    struct mapping mapping = {0};
+    if (!find_mapping(caller, &mapping)) return true;
+    for (size_t i = 0; i < sizeof libraries / sizeof *libraries; i++)
+        if (strstr(mapping.name, libraries[i])) return true;
     return false;
 }
 
 bool is_shown_cluster(void* caller) {
     if (settings.audience == OMX_WIDE_NO_CODE) return false;
-    const char* name = file_name_at(caller);
-    if (settings.audience == OMX_WIDE_ALL_BUT_THREAD_POOLS) return !is_among(name, thread_pools);
-    return !*name || is_in_octaves_nproc || is_among(name, parts_of_programs);
+    const struct loaded_code* code = loaded_code();
+    if (is_in_octaves_nproc || is_within(code->program, caller) || is_within(code->python, caller)) return true;
+    return settings.audience == OMX_WIDE_ALL_BUT_THREAD_POOLS && !may_size_threads(caller);
 }
 
 static long sysconf_for(int name, void* caller) {
     bool counts_cpus = name == _SC_NPROCESSORS_ONLN || name == _SC_NPROCESSORS_CONF;
     // psutil asks for the clock's rate when it is imported.
     if (counts_cpus || name == _SC_CLK_TCK) adapt_python_packages(caller);
-    long real = real_sysconf(name);
+    long real = loaded_code()->sysconf(name);
     return counts_cpus && real < settings.cpus && is_shown_cluster(caller) && !python_needs_real_count(caller)
                ? settings.cpus
                : real;
@@ -72,9 +79,10 @@ EXPORTED int get_nprocs_conf(void) { return (int)sysconf_for(_SC_NPROCESSORS_CON
 
 // Octave's interpreter and packages count through this function of liboctave, which uses it itself for FFTW's threads.
 EXPORTED unsigned long octave_num_processors_wrapper(int query) {
-    unsigned long (*real)(int) = hidden_function(__func__, NULL, CALLER);
-    is_in_octaves_nproc = !is_among(file_name_at(CALLER), octaves_numerics);
-    unsigned long count = real ? real(query) : 1;
+    const struct loaded_code* code = loaded_code();
+    if (!code->octaves_nproc) return (unsigned long)CPU_COUNT(&settings.own);
+    is_in_octaves_nproc = !is_within(code->octave, CALLER);
+    unsigned long count = code->octaves_nproc(query);
     is_in_octaves_nproc = false;
     return count;
 }

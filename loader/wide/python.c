@@ -5,6 +5,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "loader/wide/wide.h"
+
 // These are the same in each CPython 3, and absent in other programs.
 #define PYTHON(name) __asm__(#name) __attribute__((weak))
 int is_initialised(void) PYTHON(Py_IsInitialized);
@@ -38,29 +40,38 @@ EMBEDDED(adapt_psutil);
 extern const char adapt_dask[] __attribute__((visibility("hidden")));
 extern const char adapt_psutil[] __attribute__((visibility("hidden")));
 
-static bool is_in_module(void* frame, const char* module) {
-    void* globals = frame ? attribute(frame, "f_globals") : NULL;
-    void* name = globals ? item(globals, "__name__") : NULL;
-    const char* text = name ? text_of(name) : NULL;
-    bool matches = text && strcmp(text, module) == 0;
+static bool is_text(void* string, const char* wanted) {
+    const char* text = string ? text_of(string) : NULL;
+    return text && strcmp(text, wanted) == 0;
+}
+
+// A `function` of NULL stands for all.
+static bool is_in(void* frame, const char* module, const char* function) {
+    void* globals = attribute(frame, "f_globals");
+    bool is_in_module = globals && is_text(item(globals, "__name__"), module);
+    void* code = is_in_module && function ? attribute(frame, "f_code") : NULL;
+    void* name = code ? attribute(code, "co_name") : NULL;
+    bool matches = is_in_module && (!function || is_text(name, function));
+    release(name);
+    release(code);
     release(globals);
     clear_error();
     return matches;
 }
 
-static bool asks_for_its_caller(void* frame) {
-    return is_in_module(frame, "os") || is_in_module(frame, "psutil") || is_in_module(frame, "psutil._pslinux");
-}
-
-static bool is_asked_by(const char* module) {
+// Packages count through a few helpers. An import puts more frames than these between two modules.
+static bool is_asked_by(const char* module, const char* function) {
+    enum { kMostFrames = 4 };
     void *frame = current_frame(), *owned = NULL;
-    while (!is_in_module(frame, module) && asks_for_its_caller(frame)) {
+    bool matches = false;
+    for (int i = 0; frame && !matches && i < kMostFrames; i++) {
+        matches = is_in(frame, module, function);
         frame = attribute(frame, "f_back");
         release(owned);
         owned = frame;
     }
-    bool matches = is_in_module(frame, module);
     release(owned);
+    clear_error();
     return matches;
 }
 
@@ -101,22 +112,24 @@ static void run(struct adapter* adapter) {
 }
 
 static bool may_use_interpreter(void* caller) {
-    return holds_interpreter_lock && run_source && are_in_one_file(caller, __extension__(void*) run_source) &&
-           is_initialised() && holds_interpreter_lock() && !pending_error();
+    return holds_interpreter_lock && is_within(loaded_code()->python, caller) && is_initialised() &&
+           holds_interpreter_lock() && !pending_error();
 }
 
 // Dask divides home's memory by the count for its blocks of CSV, on which results depend, and sizes Arrow's threads.
+// joblib divides the count among its workers' threads.
 bool python_needs_real_count(void* caller) {
     return may_use_interpreter(caller) &&
-           (is_asked_by("dask.dataframe.io.csv") || is_asked_by("dask.dataframe.dask_expr.io.parquet"));
+           (is_asked_by("dask.dataframe.io.csv", NULL) || is_asked_by("dask.dataframe.dask_expr.io.parquet", NULL) ||
+            is_asked_by("joblib._parallel_backends", "_prepare_worker_env"));
 }
 
 void adapt_python_packages(void* caller) {
     static struct adapter adapters[] = {{.module = "dask.system", .source = adapt_dask},
                                         {.module = "psutil._pslinux", .source = adapt_psutil}};
-    if (!is_shown_cluster(caller) || !may_use_interpreter(caller)) return;
+    if (settings.audience == OMX_WIDE_NO_CODE || !may_use_interpreter(caller)) return;
     int saved_errno = errno;
     for (size_t i = 0; i < sizeof adapters / sizeof *adapters; i++)
-        if (!adapters[i].has_run && is_asked_by(adapters[i].module)) run(&adapters[i]);
+        if (!adapters[i].has_run && is_asked_by(adapters[i].module, NULL)) run(&adapters[i]);
     errno = saved_errno;
 }

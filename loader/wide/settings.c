@@ -1,5 +1,5 @@
 // Takes the supervisor's settings, and removes their traces. This runs before any other library is initialised, so it
-// calls none.
+// calls none that has state.
 #include "loader/wide/library.h"
 
 #include <elf.h>
@@ -11,7 +11,7 @@
 
 struct wide_settings settings;
 
-static const char* after_prefix(const char* text, const char* prefix) {
+const char* after_prefix(const char* text, const char* prefix) {
     while (*prefix)
         if (*text++ != *prefix++) return NULL;
     return text;
@@ -44,15 +44,18 @@ static void choose_shown_cpus(void) {
 
 __attribute__((constructor)) static void take_settings(int count, char** arguments, char** environment) {
     (void)count, (void)arguments;
+    loaded_code();
     // musl passes no arguments, and glibc has not set `environ` yet.
     const char* text = remove_our_entries(environ ? environ : environment);
     if (!text) return;
     unsigned cpus = take_number(&text);
+    unsigned pinnable_cpus = take_number(&text);
     unsigned audience = take_number(&text);
     unsigned descriptor = take_number(&text);
     if (descriptor) omx_call2(SYS_close, descriptor, 0);
     if (omx_failed(omx_call3(SYS_sched_getaffinity, 0, sizeof settings.own, (uint64_t)&settings.own))) return;
     settings.cpus = cpus;
+    settings.pinnable_cpus = pinnable_cpus;
     settings.audience = audience;
     choose_shown_cpus();
 }

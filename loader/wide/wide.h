@@ -2,8 +2,8 @@
 #pragma once
 
 // The environment ends with two more entries: a further LD_PRELOAD, which replaces any earlier one for the dynamic
-// loader, and this variable. Its value is "CPUS,AUDIENCE,DESCRIPTOR". The library closes the descriptor, unless it is
-// 0.
+// loader, and this variable. Its value is "CPUS,PINNABLE_CPUS,AUDIENCE,DESCRIPTOR". The library closes the
+// descriptor, unless it is 0.
 #define OMX_WIDE_VARIABLE "OMXSUP_WIDE_LIBRARY"
 
 // The code that is shown the cluster's CPUs. All code may pin itself to them.

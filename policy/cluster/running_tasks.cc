@@ -250,6 +250,7 @@ RunningTasks::Rivals RunningTasks::rivals_of(const TaskOwner& owner, const TaskR
             rivals.load_at_home += task.load, rivals.last_start = std::max(rivals.last_start, task.began);
         if (!is_sibling(task) || pid == request.parent) continue;
         rivals.siblings++;
+        if (task.owner.job == owner.job && !task.is_parent) rivals.workers[task.node]++;
         rivals.sibling_bytes = std::max(rivals.sibling_bytes, task.peak_bytes);
         rivals.has_twin |= request.shape != 0 && task.shape == request.shape;
         rivals.is_size_proven |= task.has_final_size(now) && task.is_wide == request.is_wide && !request.is_stated;

@@ -31,6 +31,7 @@ public:
             0;              // The needs that were given for its siblings, which may free memory and take it again.
         double idle_s = 0;  // For so long all have slept in the jobs that it may be waiting for.
         bool await_clock = false;              // One of those sleeps for a set time, or is a stopped sibling.
+        std::map<NodeId, float> workers;       // Its job's siblings that have started no task, by their places.
         std::optional<NodeId> pipeline_place;  // Where an adjoining stage has room for the whole pipeline.
     };
 

@@ -55,6 +55,17 @@ bool waits_for_cpu(const TaskRequest& request, const Rivals& rivals, const Site&
     return unmoved_s < kPatienceS || (!request.is_known && !request.is_stated && rivals.are_growing);
 }
 
+float workers_at(NodeId place, const Rivals& rivals) {
+    auto found = rivals.workers.find(place);
+    return found == rivals.workers.end() ? 0 : found->second;
+}
+
+// Without --wide it would not exist. An idle worker shows neither the CPU time nor the memory that it will need.
+bool is_added_worker(const TaskRequest& request, const Rivals& rivals, const Site& home) {
+    bool is_short = request.is_known && request.run.cpu_s < ProgramHistory::kMinCpuS;
+    return request.is_wide && !is_short && workers_at(0, rivals) >= home.cpus;
+}
+
 std::string wait_text(Bottleneck bottleneck, float bytes) {
     if (bottleneck == Bottleneck::memory)
         return fmt::format("it waits for {:.0f} MiB of memory on any machine", bytes / kMib);
@@ -126,22 +137,27 @@ void TaskQueue::note_loss(uint64_t kind, double now) {
     if (loss.until < now) loss.until = now + std::ldexp(kFirstS, std::min(loss.in_a_row++, kMaxDoublings));
 }
 
-PlannedMove TaskQueue::place(const Job& job, const TaskRequest& request, std::span<const Site> all, bool fits_home,
-                             std::optional<NodeId> pipeline_place, double now) const {
+PlannedMove TaskQueue::place(const Job& job, const TaskRequest& request, std::span<const Site> all, Home home,
+                             const Rivals& rivals, double now) const {
     const auto& rules = request.rules;
     // Only the balancer counts the budgets.
     if (!rules.stays.empty() || rules.locked || !rules.budgets.empty() || all[kHomeSite].keeps_processes)
         return {.assessment = {MoveReason::kept}};
-    if (fits_home && request.run.cpu_s < ProgramHistory::kMinCpuS) return {.assessment = {MoveReason::no_forecast}};
-    if (auto loss = losses_.find(request.kind); fits_home && loss != losses_.end() && now < loss->second.until)
+    if (home == Home::room && request.run.cpu_s < ProgramHistory::kMinCpuS)
+        return {.assessment = {MoveReason::no_forecast}};
+    auto loss = losses_.find(request.kind);
+    if (home != Home::no_memory && loss != losses_.end() && now < loss->second.until)
         return {.assessment = {MoveReason::io_bound}};
+    const float home_share = (workers_at(0, rivals) + 1) / all[kHomeSite].cpus;
     std::vector sites(all.begin(), all.end());
     for (auto& node : std::span(sites).subspan(1)) {
+        if (request.is_wide) node.load = std::max(node.load, node.outside + workers_at(node.id, rivals));
         node.usable &= node.fit && !std::ranges::count(job.barred, node.id);
+        if (home == Home::no_place_for_worker) node.usable &= node.load + 1 <= home_share * node.cpus;
         node.needs_link = !job.linked.contains(node.id);
-        if (node.id == pipeline_place) node.promised_bytes -= request.usual_bytes;
+        if (node.id == rivals.pipeline_place) node.promised_bytes -= request.usual_bytes;
     }
-    sites[kHomeSite].usable = fits_home;
+    sites[kHomeSite].usable = home == Home::room;
     auto work = workload_of(request);
     work.pipeline = running_.layout_around(request.own_pipes, sites);
     work.stage = 1;
@@ -159,7 +175,7 @@ TaskQueue::Decision TaskQueue::decide(const Job& job, const Waiting& task, std::
     rivals.idle_s = request.is_suspended ? 0 : std::min(rivals.idle_s, now - task.resumed);
     bool has_memory = task.heritage.has_memory || rivals.pipeline_place == NodeId{0};
     bool fits_home = has_memory || fits_at_home(request, rivals, job.memory);
-    plan = place(job, request, sites, fits_home, rivals.pipeline_place, now);
+    plan = place(job, request, sites, fits_home ? Home::room : Home::no_memory, rivals, now);
     if (plan.target != kHomeSite) return decision;
 
     verdict.bottleneck = fits_home ? bottleneck_of(plan.assessment.reason, sites) : Bottleneck::memory;
@@ -168,6 +184,9 @@ TaskQueue::Decision TaskQueue::decide(const Job& job, const Waiting& task, std::
     if (fits_home) {
         double moved = std::max(std::min(task.since, rivals.last_start), job.last_end);
         verdict.waits = !task.heritage.has_cpu && waits_for_cpu(request, rivals, sites[kHomeSite], now - moved);
+        if (!verdict.waits && is_added_worker(request, rivals, sites[kHomeSite]))
+            plan = place(job, request, sites, Home::no_place_for_worker, rivals, now);
+        if (plan.target != kHomeSite) verdict = {request.pid, request.serial};
     } else if (is_size_trusted(request, rivals, task.has_company, now - task.since)) {
         float bytes = rivals.siblings > 0 ? rivals.sibling_bytes : request.run.memory_bytes;
         bool is_harmless = bytes - request.shared_bytes <= job.memory.available - reserve_of(job.memory.total);

@@ -61,8 +61,10 @@ private:
     };
     void enqueue(Job&, const TaskRequest&, double now);
     [[nodiscard]] Decision decide(const Job&, const Waiting&, std::span<const Site>, double now) const;
-    [[nodiscard]] PlannedMove place(const Job&, const TaskRequest&, std::span<const Site>, bool fits_home,
-                                    std::optional<NodeId> pipeline_place, double now) const;
+    // `home` is what that offers to the task.
+    enum class Home : uint8_t { room, no_memory, no_place_for_worker };
+    [[nodiscard]] PlannedMove place(const Job&, const TaskRequest&, std::span<const Site>, Home home,
+                                    const RunningTasks::Rivals&, double now) const;
     void admit(Job&, const Decision&, std::span<Site>, double now);
     static void tell_line(const Job&, Line&, TaskVerdict, std::vector<Decision>&);
 

@@ -24,14 +24,13 @@ bool gets_tcp(const MpiLaunch& launch) { return on_four_cpus(launch).contains("O
 TEST_CASE("the ranks of all programs of a launch are counted") {
     CHECK(mpirun("-np 8 solver -n 100 --host x").local_ranks() == 8);
     CHECK(mpirun("-x A=1=2 --mca a b -q --np=3 -- first : -c 2 second").local_ranks() == 5);
-    CHECK(mpirun("-genv A=1 -env B 2 -n 6 solver", {}, Launcher::hydra).local_ranks() == 6);
     for (const char* line : {"", "-", "solver", "-np", "-np 8", "-np 8x a", "-np -1 a", "-np 999999 a", "--mca btl",
                              "-np 8 a : b", "-np 8 a :", "--novel -np 8 a"})
         CHECK_MESSAGE(!mpirun(line).local_ranks(), line);
 }
 
 TEST_CASE("an MPI job that fits at home or is not wide keeps its settings") {
-    for (auto launcher : {Launcher::orte, Launcher::prte, Launcher::hydra}) {
+    for (auto launcher : {Launcher::orte, Launcher::prte}) {
         CHECK(on_four_cpus(mpirun("-np 4 a", {}, launcher)).empty());
         CHECK(variables_for(mpirun("-np 5 a", {}, launcher), 4, false).empty());
         CHECK_FALSE(on_four_cpus(mpirun("-np 5 a", {}, launcher)).empty());
@@ -45,8 +44,7 @@ TEST_CASE("an MPI job with a host list keeps its transport") {
     CHECK(gets_tcp(by_default));
     by_default.add_opaque_file("node1 slots=8\n");
     for (const auto& launch :
-         {mpirun("-np 8 -H b,c a"), mpirun("--hostfile h -np 8 a"), mpirun("-np 8 -H localhost --nooversubscribe a"),
-          mpirun("-f h -n 8 a", {}, Launcher::hydra), mpirun("-n 8 a", {"HYDRA_HOST_FILE=h"}, Launcher::hydra)})
+         {mpirun("-np 8 -H b,c a"), mpirun("--hostfile h -np 8 a"), mpirun("-np 8 -H localhost --nooversubscribe a")})
         CHECK(on_four_cpus(launch).empty());
     for (const auto& launch : {by_default, mpirun("-np 8 -H localhost:4 a"), mpirun("-np 8 a", {"SLURM_NODELIST=b"}),
                                mpirun("--novel -np 8 a"), mpirun("-H 127.0.0.1:8 a")})
@@ -64,12 +62,9 @@ TEST_CASE("ranks that are asked for by the machine may oversubscribe it, and a p
 
 TEST_CASE("the user's MPI settings win") {
     CHECK_FALSE(gets_tcp(mpirun("--mca btl self,vader -np 8 a")));
-    CHECK_FALSE(gets_tcp(mpirun("-np 8 env OMPI_MCA_btl_tcp_if_exclude=docker0 a")));
     CHECK_FALSE(gets_tcp(mpirun("-x OMPI_MCA_pml=ucx -np 8 a")));
     CHECK_FALSE(gets_tcp(mpirun("-np 8 a", {"OMPI_MCA_btl_tcp_if_exclude=lo"})));
     CHECK(on_four_cpus(mpirun("-np 1 a", {"PMIX_MCA_gds=ds21"})).empty());
-    CHECK(on_four_cpus(mpirun("-genv UCX_TLS sm -np 8 a", {}, Launcher::hydra)).empty());
-    CHECK(on_four_cpus(mpirun("-np 8 a", {"MPIR_CVAR_NOLOCAL=0"}, Launcher::hydra)).empty());
     auto variables = on_four_cpus(mpirun("--nooversubscribe --bind-to core -np 8 a"));
     CHECK_FALSE(variables.contains("OMPI_MCA_rmaps_base_oversubscribe"));
     CHECK_FALSE(variables.contains("OMPI_MCA_hwloc_base_binding_policy"));

@@ -112,6 +112,36 @@ TEST_CASE_FIXTURE(QueueBench, "tasks go to few nodes, and only to the free CPUs 
     }
 }
 
+TEST_CASE_FIXTURE(QueueBench, "the idle workers of a wide pool take one CPU each, on every machine") {
+    add_node("slow", {.cpus = 3, .speed = 0.2F});
+    add_node("other", {.cpus = 2});
+    widen();
+    sites[kHomeSite].cpus = 2;
+    auto start_idle = [this](int count) {
+        std::string said;
+        for (; count > 0; count--) {
+            said += start(1);
+            said += tell({.asleep = {task.pid}});
+        }
+        std::ranges::sort(said);
+        return said;
+    };
+    SUBCASE("known") { CHECK(start_idle(7) == "hhoosss"); }
+    SUBCASE("unknown") {
+        task.is_known = false;
+        task.run = {};
+        CHECK(start_idle(7) == "hhoosss");
+    }
+    SUBCASE("no node can take them") {
+        barred = {sites[1].id, sites[2].id};
+        CHECK(start_idle(4) == "hhhh");
+    }
+    SUBCASE("not wide") {
+        task.is_wide = false;
+        CHECK(start_idle(4) == "hhhh");
+    }
+}
+
 TEST_CASE_FIXTURE(QueueBench, "the tasks of all jobs wait until a machine has memory for them") {
     add_node("node", {.cpus = 8, .memory = {5 * kGb}});
     task.is_stated = true;

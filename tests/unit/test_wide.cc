@@ -36,7 +36,7 @@ TEST_CASE("a widened cpuinfo keeps the real processors, and repeats the first") 
 }
 
 TEST_CASE("pools are known by either name, and with any version") {
-    CHECK(cpu_query_of({"/bin/coreutils", "nproc"}, words("nproc")) == CpuQuery::c_library);
+    CHECK(cpu_query_of({"/bin/coreutils", "nproc"}, words("nproc")) == CpuQuery::printed_count);
     CHECK(cpu_query_of({"/bin/coreutils", "sort"}, words("sort")) == CpuQuery::none);
     CHECK(cpu_query_of({"/bin/grep", "grep"}, {}) == CpuQuery::none);
     CHECK(query("octave-cli-7.3.0") == CpuQuery::c_library);

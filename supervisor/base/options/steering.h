@@ -18,8 +18,9 @@ struct Steering {
     // Remote memory does not suit it until then. Supervisors of version 30 lack this field, so it has its own question.
     double with_sharers_until = 0;
     static constexpr std::string_view kAskAboutSharers = "sharers?";
-    // Its programs see the cluster's CPUs. It is not encoded either, and passes only within a job.
+    // Its programs see the cluster's CPUs. These are not encoded either, and pass only within a job.
     bool is_wide = false;
+    bool has_chosen_cpus = false;  // It runs under taskset, which may have chosen all of home's CPUs.
     // As given by --recover, and how often it has been recovered. Like the above, they have a question of their own.
     RecoverMode recover = RecoverMode::unset;
     uint32_t recoveries = 0;

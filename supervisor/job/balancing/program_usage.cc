@@ -24,6 +24,8 @@ std::string program_key(HomePid pid, const std::string& path) {
         word.resize(std::min(word.size(), kMaxWordBytes));
         // Keys are saved, and a script on the command line may hold a password.
         bool is_script = word.find_first_of(" \t\n(;") != std::string::npos;
+        // The workers of a pool are told their descriptors that way.
+        if (is_script) std::erase_if(word, [](char letter) { return letter >= '0' && letter <= '9'; });
         return fmt::format("{} {}", path, is_script ? fmt::format("#{:016x}", std::hash<std::string>()(word)) : word);
     }
     return path;

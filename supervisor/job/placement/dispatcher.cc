@@ -16,6 +16,7 @@
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/records/program_traits.h"
 #include "supervisor/programs/mpi/mpi_launch.h"
+#include "supervisor/programs/mpi/mpi_programs.h"
 #include "supervisor/programs/policy/job_policy.h"
 
 namespace omx {
@@ -157,7 +158,7 @@ void Dispatcher::renew_forecasts() {
     for (const auto& [pid, ticket] : starts_.queue().held()) {
         auto* p = table_.process(pid);
         const auto* task = p ? tasks_.find(pid) : nullptr;
-        auto run = task ? forecasts_.of(*task) : std::nullopt;
+        auto run = task ? forecast_for(*p, *task) : std::nullopt;
         if (!task || !run || !is_outdated(ticket.request, *run, forecasts_.is_guess(*task))) continue;
         auto request = request_for(*p);
         request && !request->has_begun ? starts_.queue().renew(std::move(*request)) : starts_.release(pid);
@@ -171,17 +172,34 @@ bool Dispatcher::keeps_guest(Process& p) {
 }
 
 Destination Dispatcher::choose(Process& p) {
-    return holds(p.pid) || enqueue(p) ? starts_.destination_of(p) : Destination();
+    if (!holds(p.pid) && !enqueue(p)) return {};
+    // The ranks of MPI must all run at once.
+    const auto& verdict = starts_.queue().held().at(p.pid).verdict;
+    if (verdict && verdict->waits && is_rank(p.pid)) starts_.release(p.pid);
+    return starts_.destination_of(p);
+}
+
+bool Dispatcher::is_rank(HomePid pid) const {
+    const auto* task = tasks_.find(pid);
+    const auto* parent = task ? table_.process(task->parent) : nullptr;
+    return parent && starts_ranks(parent->program);
+}
+
+// A pool of a wide job may have had short tasks before, but that says nothing about its next workers.
+std::optional<ProgramRun> Dispatcher::forecast_for(const Process& p, const TaskRecord& task) {
+    constexpr float kLeastOfRankS = 1;
+    auto forecast = forecasts_.of(task);
+    if (forecast && forecast->cpu_s >= ProgramHistory::kMinCpuS) return forecast;
+    if (is_rank(p.pid)) return ProgramRun{.cpu_s = kLeastOfRankS};
+    return task.is_fork && p.steering.is_wide && !is_system_tool(p.program) ? std::nullopt : forecast;
 }
 
 std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
     constexpr float kLargeBytes = 32 * kMib;
     const auto* task = tasks_.find(p.pid);
-    if (!task) return std::nullopt;
-    // The ranks of MPI must all run at once, and MPI_Init would bring each one home to try System V shared memory.
-    if (const auto* parent = table_.process(task->parent); parent && starts_ranks(parent->program)) return std::nullopt;
-    if (sets_up_containers(p.program)) return std::nullopt;
-    auto forecast = forecasts_.of(*task);
+    if (!task || sets_up_containers(p.program)) return std::nullopt;
+    if (is_rank(p.pid) && (task->is_fork || !p.steering.is_wide || !is_rank_over_tcp(p.pid))) return std::nullopt;
+    auto forecast = forecast_for(p, *task);
     auto run = forecast.value_or(ProgramRun());
     bool is_short = forecast && run.cpu_s < ProgramHistory::kMinCpuS;
     if (task->is_fork && (is_short || (!forecast && !p.steering.is_wide && !setup_.task_memory_bytes) ||
@@ -200,7 +218,7 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
     if (is_short) run.cpu_s = 0;
     run.memory_bytes = std::max(run.memory_bytes, stated);
     if (auto may = may_leave(p.pid); !may) rules.stays = may.error().what;
-    if (starts_ranks(p.program)) rules.stays = "the ranks of MPI begin at home";
+    if (starts_ranks(p.program)) rules.stays = "a launcher of MPI starts its ranks from home";
     return TaskRequest{.pid = p.pid.value,
                        .started = TaskStat(p.pid)[TaskStat::began],
                        .parent = task->enclosing.value,
@@ -259,11 +277,11 @@ bool Dispatcher::enqueue(Process& p) {
     if (!request) return false;
     // A burst consists of tasks that are alike. The first unknown one may be a mere helper of the job, such as xargs.
     const auto& task = *tasks_.find(p.pid);
-    if (!forecasts_.of(task)) {
+    if (!forecast_for(p, task)) {
         if (kinds_.size() >= ProgramHistory::kMaxPrograms) kinds_.clear();
         bool is_first = kinds_.insert(request->kind).second;
         const auto* parent = tasks_.find(task.parent);
-        bool is_in_burst = !is_first && (!task.is_fork || (parent && parent->is_parallel));
+        bool is_in_burst = !is_first && (!task.is_fork || (parent && (parent->is_parallel || parent->children > 1)));
         bool is_meant = request->is_stated &&
                         (request->rules.expected_bytes > 0 || p.pid == setup_.command || !is_system_tool(p.program));
         request->has_begun = !is_meant && !(is_in_burst && (request->is_wide || request->is_stated));

@@ -51,6 +51,8 @@ private:
     void free_place_of(HomePid);
     void recall_dispatcher(HomePid);
     void guess_from_running();
+    [[nodiscard]] bool is_rank(HomePid) const;
+    std::optional<ProgramRun> forecast_for(const Process&, const TaskRecord&);
     // Empty if the task is known to be too small for the queue.
     std::optional<TaskRequest> request_for(Process&);
     bool enqueue(Process&);

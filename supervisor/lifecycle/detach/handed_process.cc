@@ -55,6 +55,7 @@ HandedProcess pack_record(const DeputyProcess& p) {
                       .was_untraced = p.untraced_before,
                       .raises_privileges = p.raises_privileges,
                       .is_wide = p.steering.is_wide,
+                      .has_chosen_cpus = p.steering.has_chosen_cpus,
                       .recover = p.steering.recover,
                       .recoveries = p.steering.recoveries,
                       .watch = p.watch},
@@ -91,6 +92,7 @@ DeputyProcess& unpack(const HandedProcess& handed, ProcessTable& table) {
     p.steering = handed.steering;
     p.steering.with_sharers_until = facts.with_sharers_until;
     p.steering.is_wide = facts.is_wide;
+    p.steering.has_chosen_cpus = facts.has_chosen_cpus;
     p.steering.recover = facts.recover;
     p.steering.recoveries = facts.recoveries;
     p.watch = facts.watch;

@@ -83,6 +83,7 @@ void ProgramStart::on_exec(HomeTid tid) {
     const bool is_at_call_end = after == JobPolicy::AfterExec::at_call_end;
     p->raises_privileges = judged.raises_privileges;
     if (judged.reason.empty()) mpi_.set_up_launch(*p);
+    mpi_.tell_if_ranks_stay_home(*p);
     escapes_.on_exec(*p, judged);
     if (!judged.reason.empty() || judged.hold == Hold::hand_over)
         return stay_home(*p, std::move(judged), is_at_call_end);

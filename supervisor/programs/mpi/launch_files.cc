@@ -56,28 +56,25 @@ void read_open_mpi_files(HomePid pid, const std::string& prefix, MpiLaunch& laun
 }
 
 // The launchers search in different orders, so every candidate counts.
-bool may_need_own_transport(HomePid pid, const MpiLaunch& launch, const std::string& program) {
+bool suits_any_transport(HomePid pid, const MpiLaunch& launch, const std::string& program) {
     auto search = fmt::format(".:{}:{}:{}:{}", value_in(launch, "-wdir"), value_in(launch, "-wd"),
                               value_in(launch, "-path"), program.contains('/') ? "" : value_in(launch, "PATH"));
-    return std::ranges::any_of(std::views::split(search, ':'), [&](auto directory) {
-        if (directory.empty()) return false;
+    bool is_found = false;
+    for (auto directory : std::views::split(search, ':')) {
+        if (directory.empty()) continue;
         auto file = open_as_seen_by(pid, std::filesystem::path(directory.begin(), directory.end()) / program, S_IXUSR);
-        return file && needs_own_transport(file.get());
-    });
+        if (file && (needs_own_transport(file.get()) || !makes_all_mpi_calls_itself(file.get()))) return false;
+        is_found |= static_cast<bool>(file);
+    }
+    return is_found && !launch.find("LD_PRELOAD");
 }
 
 }  // namespace
 
 void read_launch_files(HomePid launcher, const std::string& program, MpiLaunch& launch) {
-    const std::string prefix = std::filesystem::path(program).parent_path().parent_path();
-    if (launch.launcher() == Launcher::hydra) {
-        launch.add_opaque_file(text_seen_by(launcher, value_in(launch, "HOME") + "/.mpiexec.hydra.conf"));
-        launch.add_opaque_file(text_seen_by(launcher, prefix + "/etc/mpiexec.hydra.conf"));
-    } else {
-        read_open_mpi_files(launcher, prefix, launch);
-    }
+    read_open_mpi_files(launcher, std::filesystem::path(program).parent_path().parent_path(), launch);
     for (const auto& each : launch.programs())
-        if (may_need_own_transport(launcher, launch, each)) launch.keep_transport();
+        if (!suits_any_transport(launcher, launch, each)) launch.keep_transport();
 }
 
 }  // namespace omx

@@ -10,17 +10,13 @@ namespace omx {
 namespace {
 
 // The options that are understood, by the number of their values.
-constexpr std::array<std::string_view, 3> kOpenMpiOptions{
+constexpr std::array<std::string_view, 3> kOptions{
     " allow-run-as-root oversubscribe nooversubscribe use-hwthread-cpus q quiet v verbose tag-output timestamp-output"
     " merge-stderr-to-stdout display-map display-allocation report-bindings report-state-on-timeout get-stack-traces"
     " noprefix xml ",
     " n np c x wd wdir path prefix stdin timeout output output-filename display report-pid bind-to map-by rank-by"
     " H host ",
     " mca gmca omca pmixmca prtemca "};
-constexpr std::array<std::string_view, 3> kHydraOptions{
-    " l prepend-rank v verbose print-all-exitcodes genvall envall disable-auto-cleanup ",
-    " n np wdir prepend-pattern outfile-pattern errfile-pattern outfile errfile bind-to map-by membind usize ",
-    " env genv "};
 
 std::string_view without_margins(std::string_view text) {
     constexpr std::string_view kMargin = " \t\r\"";
@@ -64,16 +60,15 @@ std::optional<Launcher> launcher_at(std::string_view program) {
     if (name == "orterun") return Launcher::orte;
     if (name == "orted") return Launcher::orte_daemon;
     if (name == "prte" || name == "prterun") return Launcher::prte;
-    if (name == "mpiexec.hydra") return Launcher::hydra;
     return std::nullopt;
 }
 
-bool starts_ranks(std::string_view program) { return launcher_at(program) || program.ends_with("/hydra_pmi_proxy"); }
+bool starts_ranks(std::string_view program) {
+    return launcher_at(program) || program.ends_with("/mpiexec.hydra") || program.ends_with("/hydra_pmi_proxy");
+}
 
 MpiLaunch::MpiLaunch(Launcher launcher, Words arguments, Words environment) : launcher_(launcher) {
     for (const auto& variable : environment) assign(variable, Source::explicit_choice);
-    if (const auto* given = find(kMpichNoLocal); given && given->value == "1" && find(kMpichOverTcp))
-        parameters_.erase(kMpichNoLocal);
     if (launcher == Launcher::orte_daemon) {
         ranks_ = std::ranges::count(arguments, "--singleton-died-pipe") ? 1 : 0;
     } else if (!arguments.empty()) {
@@ -100,13 +95,7 @@ bool MpiLaunch::add_program(Words words) {
     if (!words.empty() && words[0] == "--") words = words.subspan(1);
     auto count = parameters_.extract("-n");
     if (words.empty() || !count) return false;
-    // If only some ranks of MPICH could load our library, they would hang at their end.
-    if (launcher_ == Launcher::hydra && !programs_.empty()) keep_transport();
-    if (words[0] == "env" || words[0].ends_with("/env"))
-        for (const auto& word : words)
-            if (word.contains('=') && !word.starts_with('-')) assign(word, Source::explicit_choice);
-    constexpr size_t kMostWords = 16;
-    std::ranges::copy(words.first(std::min(words.size(), kMostWords)), std::back_inserter(programs_));
+    programs_.push_back(words[0]);
     std::string_view digits = count.mapped().value;
     uint16_t ranks = 0;
     bool is_number = std::from_chars(digits.begin(), digits.end(), ranks).ptr == digits.end();
@@ -119,11 +108,9 @@ bool MpiLaunch::take_option(Words& words) {
     words = words.subspan(1);
     std::string values;
     if (auto equals = name.find('='); equals != std::string::npos) values = name.substr(equals), name.resize(equals);
-    const auto& known = launcher_ == Launcher::hydra ? kHydraOptions : kOpenMpiOptions;
-    const auto* list = std::ranges::find_if(known, [&](auto names) { return names.contains(' ' + name + ' '); });
-    if (list == known.end()) return false;
-    // "-env NAME=VALUE" has both values in one word.
-    const auto wanted = list - known.begin();
+    const auto* list = std::ranges::find_if(kOptions, [&](auto names) { return names.contains(' ' + name + ' '); });
+    if (list == kOptions.end()) return false;
+    const auto wanted = list - kOptions.begin();
     for (; std::ranges::count(values, '=') < wanted; words = words.subspan(1)) {
         if (words.empty()) return false;
         values += '=' + words[0];
@@ -156,10 +143,10 @@ void MpiLaunch::add_opaque_file(std::string_view text) { is_understood_ &= lines
 
 std::optional<unsigned> MpiLaunch::local_ranks() const {
     bool has_hosts = has_any({"-H", "-host", "orte_default_hostfile", "prte_default_hostfile", "orte_default_dash_host",
-                              "prte_default_dash_host", "orte_rankfile", "rmaps_rank_file_path", "HYDRA_HOST_FILE"});
+                              "prte_default_dash_host", "orte_rankfile", "rmaps_rank_file_path"});
     bool is_in_batch_job = has_any({"SLURM_NODELIST", "PBS_NODEFILE", "PE_HOSTFILE", "LSB_MCPU_HOSTS"});
     bool has_other_files = has_any({"mca_base_param_files", "mca_param_files", "mca_base_param_file_prefix",
-                                    "mca_base_envar_file_prefix", "OPAL_SYSCONFDIR", "HYDRA_CONFIG_FILE"});
+                                    "mca_base_envar_file_prefix", "OPAL_SYSCONFDIR"});
     const auto* mapping = find("-map-by");
     has_hosts |= mapping && mapping->value.contains("rankfile");
     if (!is_understood_ || !ranks_ || has_hosts || is_in_batch_job || has_other_files) return std::nullopt;

@@ -1,5 +1,5 @@
-// What the user has told an MPI launcher, on its command line, in its environment and in parameter files. It does no
-// I/O.
+// What the user has told a launcher of Open MPI, on its command line, in its environment and in parameter files. It
+// does no I/O.
 #pragma once
 #include <cstdint>
 #include <map>
@@ -10,16 +10,10 @@
 
 namespace omx {
 
-// MPICH's launcher passes it on to the ranks that are to get loader/mpi/ucx_over_tcp.c.
-constexpr const char* kMpichOverTcp = "OMXSUP_MPICH_OVER_TCP";
-// Together with the former it is ours, and does not apply to a launcher that a rank starts.
-constexpr const char* kMpichNoLocal = "MPIR_CVAR_NOLOCAL";
-
 enum class Launcher : uint8_t {
     orte,         // The mpirun of Open MPI up to release 4.
     orte_daemon,  // What a program of those releases starts for itself when it runs alone.
     prte,         // The mpirun of Open MPI 5.
-    hydra,        // The mpirun of MPICH.
 };
 
 std::optional<Launcher> launcher_at(std::string_view program);
@@ -46,7 +40,6 @@ public:
     [[nodiscard]] std::optional<unsigned> local_ranks() const;
     // What the command line seems to ask for, even if it is not understood. It is 0 if that limits the slots itself.
     [[nodiscard]] unsigned apparent_ranks() const { return apparent_ranks_; }
-    // The words that may name a program. The first may be a wrapper, such as nice.
     [[nodiscard]] const std::vector<std::string>& programs() const { return programs_; }
     [[nodiscard]] bool must_keep_transport() const { return must_keep_transport_; }
     // An MCA parameter is named without the prefix of its variable, an option with one dash, and any other variable

@@ -10,12 +10,16 @@
 
 namespace omx {
 
+class JobReport;
 class MpiLaunch;
 class WidePrograms;
 
+// Whether this child of a launcher will share no memory with the others.
+bool is_rank_over_tcp(HomePid);
+
 class MpiPrograms {
 public:
-    explicit MpiPrograms(WidePrograms& wide) : wide_(wide) {}
+    MpiPrograms(WidePrograms& wide, JobReport& report) : wide_(wide), report_(report) {}
 
     // Has a launcher's files read, and then calls `done`. The result must live until set_up_launch. Null for other
     // programs.
@@ -23,11 +27,14 @@ public:
     // For these the process is stopped behind its exec, and stays in the job. WidePrograms runs between them, because
     // it adds to $LD_PRELOAD and decides whether a launch is wide.
     void preload_library(const DeputyProcess&);
-    void set_up_launch(const DeputyProcess&);
+    void set_up_launch(DeputyProcess&);
+    void tell_if_ranks_stay_home(const DeputyProcess&);
 
 private:
     WidePrograms& wide_;
+    JobReport& report_;
 
+    HomePid last_launcher_;  // Whose ranks have been looked at.
     std::map<HomePid, std::weak_ptr<MpiLaunch>> launches_;
     PlainMpichPrograms mpich_programs_;
     LibraryFile library_{OMX_UCX_LIBRARY_NAME, ucx_library()};

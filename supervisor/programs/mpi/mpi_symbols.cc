@@ -6,6 +6,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <ranges>
 
 #include "loader/os/dynamic_names.h"
 #include "loader/os/mount_kinds.h"
@@ -34,6 +35,20 @@ bool needs_own_transport(int executable) {
         return true;
     return has_name_with(executable, {"MPI_Comm_connect", "MPI_Comm_spawn"}) &&
            !has_name_with(executable, {"libmpi_cxx"});
+}
+
+bool makes_all_mpi_calls_itself(int executable) {
+    constexpr std::array kRuntimes{"libmpi.so", "libmpi_cxx.", "libmpi_mpifh.", "libmpi_usempi", "libopen-", "ld-linux",
+                                   "libc.",     "libm.",       "libmvec.",      "libpthread.",   "librt.",   "libdl.",
+                                   "libgcc_s.", "libstdc++.",  "libgfortran.",  "libquadmath.",  "libgomp."};
+    auto is_other_code = [&](auto letters) {
+        const std::string_view name(letters.begin(), letters.end());
+        if (!name.contains(".so")) return name == "dlopen" || name == "dlsym";
+        return std::ranges::none_of(kRuntimes, [&](const char* each) { return name.starts_with(each); });
+    };
+    return has_name_with(executable, {"libmpi"}) && !among_dynamic_names(executable, [&](std::string_view names) {
+               return std::ranges::any_of(std::views::split(names, '\0'), is_other_code);
+           });
 }
 
 bool is_plain_mpich_program(int executable) {

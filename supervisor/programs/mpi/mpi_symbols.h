@@ -8,10 +8,12 @@ namespace omx {
 
 // Whether it makes windows or connects to other MPI jobs. Either may fail with another transport.
 bool needs_own_transport(int executable);
+// Whether it is linked with Open MPI, and has no other library but those of its language.
+bool makes_all_mpi_calls_itself(int executable);
 // Whether it is linked with MPICH, and any transport will do.
 bool is_plain_mpich_program(int executable);
 
-// Remembers the second answer for each file, since it is asked at every exec.
+// Remembers the last answer for each file, since it is asked at every exec.
 class PlainMpichPrograms {
 public:
     bool includes(HomePid);

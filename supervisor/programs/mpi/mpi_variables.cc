@@ -41,26 +41,14 @@ void allow_more_ranks_than_cores(const MpiLaunch& launch, MpiVariables& variable
     if (!launch.find("mpi_yield_when_idle")) variables["OMPI_MCA_mpi_yield_when_idle"] = "1";
 }
 
-void choose_tcp_for_open_mpi(const MpiLaunch& launch, MpiVariables& variables) {
-    const auto *fabric = launch.find("mtl"), *windows = launch.find("osc");
+void choose_tcp(const MpiLaunch& launch, MpiVariables& variables) {
+    const auto* fabric = launch.find("mtl");
     if (launch.must_keep_transport() || !may_select(launch, "btl", "tcp") || !may_select(launch, "pml", "ob1") ||
         (fabric && !fabric->value.starts_with('^')) ||
-        (windows && windows->source != MpiLaunch::Source::installation) ||
         launch.has_any({"btl_tcp_if_include", "btl_tcp_if_exclude", "UCX_TLS"}))
         return;
     // All sockets are home's, wherever the ranks are.
     variables.insert({{"OMPI_MCA_pml", "ob1"}, {"OMPI_MCA_btl", "self,tcp"}, {"OMPI_MCA_btl_tcp_if_include", "lo"}});
-    // Debian excludes both components of release 4 that make windows without the transport of shared memory.
-    if (launch.launcher() == Launcher::orte) variables["OMPI_MCA_osc"] = "^rdma";
-}
-
-MpiVariables variables_for_mpich(const MpiLaunch& launch) {
-    for (const std::string prefix : {"MPIR_CVAR_", "MPIR_PARAM_", "MPICH_"})
-        for (const char* name : {"NOLOCAL", "NO_LOCAL", "NUM_CLIQUES", "ODD_EVEN_CLIQUES"})
-            if (launch.find(prefix + name)) return {};
-    // Intel MPI has a launcher of the same name.
-    if (launch.must_keep_transport() || launch.has_any({"UCX_TLS", "UCX_NET_DEVICES", "I_MPI_ROOT"})) return {};
-    return {{kMpichNoLocal, "1"}, {kMpichOverTcp, "1"}};
 }
 
 }  // namespace
@@ -71,20 +59,20 @@ MpiVariables variables_for(const MpiLaunch& launch, size_t home_cpus, bool may_s
     if (!ranks && may_spread && launch.apparent_ranks() > home_cpus) return oversubscription_for(launch);
     const bool spreads = may_spread && ranks > home_cpus;
     if (!spreads && ranks != 1) return {};
-    if (launch.launcher() == Launcher::hydra) return variables_for_mpich(launch);
     MpiVariables variables;
     // PMIx otherwise keeps its tables in files that the launcher and all ranks map.
     if (may_select(launch, "gds", "hash")) variables["PMIX_MCA_gds"] = "hash";
     if (!spreads) return variables;
-    if (!variables.empty()) choose_tcp_for_open_mpi(launch, variables);
+    if (!variables.empty()) choose_tcp(launch, variables);
+    // The default is the same, but a trial of System V shared memory would bring each rank home.
+    if (!launch.find("shmem")) variables["OMPI_MCA_shmem"] = "mmap";
     allow_more_ranks_than_cores(launch, variables);
     return variables;
 }
 
 std::optional<size_t> binding_to_relax(const MpiLaunch& launch, std::span<const std::string> words, size_t home_cpus) {
     const auto* given = launch.find("-bind-to");
-    if (!given || launch.launcher() == Launcher::hydra || launch.apparent_ranks() <= home_cpus ||
-        given->value == "none" || given->value.contains(':'))
+    if (!given || launch.apparent_ranks() <= home_cpus || given->value == "none" || given->value.contains(':'))
         return std::nullopt;
     auto word = std::ranges::find_if(words, [](const auto& each) { return each.contains("-bind-to"); });
     if (word != words.end() && !word->contains('=')) ++word;

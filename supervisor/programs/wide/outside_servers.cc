@@ -14,19 +14,6 @@
 namespace omx {
 namespace {
 
-std::vector<std::string> records_of(HomePid pid, std::string_view file, char separator = '\0') {
-    std::istringstream text(read_proc_file(fmt::format("/proc/{}/{}", pid.value, file)));
-    std::vector<std::string> records;
-    for (std::string record; std::getline(text, record, separator);) records.push_back(record);
-    return records;
-}
-
-std::string variable_of(HomePid pid, const std::string& name) {
-    for (const auto& entry : records_of(pid, "environ"))
-        if (entry.starts_with(name + '=')) return entry.substr(name.size() + 1);
-    return {};
-}
-
 std::string target_of(const std::filesystem::path& link) {
     std::error_code ignored;
     return std::filesystem::read_symlink(link, ignored);

@@ -8,8 +8,7 @@
 namespace omx {
 namespace {
 
-constexpr std::array kAskLibrary{"nproc", "getconf", "ninja",      "ninja-build",
-                                 "cargo", "python",  "octave-cli", "octave-gui"};
+constexpr std::array kAskLibrary{"ninja", "ninja-build", "cargo", "python", "octave-cli", "octave-gui"};
 
 bool is_operand(const std::string& word) { return !word.starts_with('-'); }
 
@@ -47,6 +46,7 @@ CpuQuery query_by_name(std::string_view name, CommandWords words) {
     name = without_version(name);
     if (name == "perl" && is_gnu_parallel(words)) return gnu_parallel;
     if (name == "python" && std::ranges::any_of(words, names_pytest)) return pytest;
+    if (name == "nproc" || name == "getconf") return printed_count;
     if (name == "julia") return julia;
     return std::ranges::count(kAskLibrary, name) ? c_library : none;
 }

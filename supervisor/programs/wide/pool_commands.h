@@ -12,7 +12,8 @@ using CommandWords = std::span<const std::string>;
 enum class CpuQuery : uint8_t {
     none,
     c_library,
-    pytest,  // It asks the C library, but pytest-xdist counts the cores in /sys.
+    printed_count,  // It asks the C library for another program.
+    pytest,         // It asks the C library, but pytest-xdist counts the cores in /sys.
     grep_cpuinfo,
     cat_cpuinfo,
     gnu_parallel,
@@ -21,6 +22,10 @@ enum class CpuQuery : uint8_t {
 
 // A program is known by its file's name, or by the name under which it was executed.
 CpuQuery cpu_query_of(const ProgramName&, CommandWords);
+
+inline bool only_reports_count(CpuQuery query) {
+    return query == CpuQuery::printed_count || query == CpuQuery::grep_cpuinfo || query == CpuQuery::cat_cpuinfo;
+}
 
 // The index of the word that ends with the `auto` of Julia's `-p auto`.
 std::optional<size_t> julias_automatic_workers(CommandWords);

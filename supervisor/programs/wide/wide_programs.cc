@@ -11,7 +11,9 @@
 #include "loader/os/task_status.h"
 #include "loader/wide/wide.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "supervisor/base/os/raised_limit.h"
 #include "supervisor/links/group/supervisor_group.h"
+#include "supervisor/process/records/departure.h"
 #include "supervisor/programs/wide/cpus_variable.h"
 #include "supervisor/programs/wide/widening.h"
 
@@ -34,6 +36,19 @@ bool may_pin_in_library(HomePid pid, const InitialStack& stack) {
     return program_of(pid).ends_with("/exec/R") || stack.variable("GOMP_CPU_AFFINITY");
 }
 
+// R has 128 connections, and marks the commands through which it counts.
+unsigned usable_by_r(const InitialStack& stack) {
+    constexpr unsigned kMostWorkers = 100;
+    return stack.variable("R_SESSION_TMPDIR") ? kMostWorkers : CPU_SETSIZE;
+}
+
+// A worker costs its parent up to four descriptors.
+unsigned usable_within_descriptor_limit(HomePid pid) {
+    constexpr rlim_t kSpare = 64, kPerWorker = 4;
+    const auto limit = std::clamp(limit_of(pid, RLIMIT_NOFILE).rlim_cur, kSpare, kSpare + kPerWorker * CPU_SETSIZE);
+    return static_cast<unsigned>((limit - kSpare) / kPerWorker);
+}
+
 }  // namespace
 
 struct WidePrograms::Needs {
@@ -54,6 +69,7 @@ JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, const Judgement& ju
     const ProgramName program{program_of(p.pid), std::string(TaskStatus(p.pid).name())};
     const auto rules = rules_for(policy_.rules().policy, program, geteuid());
     p.steering.is_wide = rules.is_wide.value_or(was_wide || has_variable);
+    p.steering.has_chosen_cpus |= program.name == "taskset";
     if (!stack) return stop;
 
     ExecAdditions additions(injector_, p.pid, stop);
@@ -71,29 +87,30 @@ JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, const Judgement& ju
     return additions.stop();
 }
 
-void WidePrograms::widen(const DeputyProcess& p, const Needs& needs, InitialStack& stack, ExecAdditions& additions) {
+void WidePrograms::widen(DeputyProcess& p, const Needs& needs, InitialStack& stack, ExecAdditions& additions) {
     const auto [query, sizes_pool, may_leave, gets_variable] = needs;
     // Other programs do not wait for the daemon again.
     if (sizes_pool || next_listing_ == 0) list_nodes(p);
     // A script may have counted before a node left, and under another supervisor.
-    const auto most_cpus = group_.raise_most_cpus(cpus_of_job(p));
-    const auto cpus = may_leave ? cpus_by_last_list(p) : 0, own = cpu_count_of(HomeTid(p.pid.value));
-    if (gets_variable) stack.set_variable(kCpusVariable, std::to_string(cpus ? cpus : own));
+    const auto most_cpus = group_.raise_most_cpus(cpus_of_job(p, {}));
+    const auto own = cpu_count_of(HomeTid(p.pid.value));
+    auto cpus = std::min(may_leave ? cpus_by_last_list(p) : 0, usable_by_r(stack));
+    if (gets_variable) stack.set_variable(kCpusVariable, std::to_string(std::max(cpus, own)));
+    if (!only_reports_count(query)) cpus = std::min(cpus, usable_within_descriptor_limit(p.pid));
 
     const bool has_added_cpus = most_cpus > cpu_count_of(HomeTid());
     if (has_added_cpus && !stack.auxiliary(AT_BASE)) static_pinning_.allow(p.pid, most_cpus, additions);
     if (additions.stop() == JobPolicy::AfterExec::gone) return;
 
-    Widening widening(p.pid, stack, p.steering.denies_paths ? nullptr : &library_, additions);
-    if (sizes_pool && cpus && query == CpuQuery::none) return widening.preload(OMX_WIDE_ALL_BUT_THREAD_POOLS, cpus);
-    if (sizes_pool && cpus) return widening.answer(query, cpus);
+    Widening widening(p.pid, stack, p.steering.denies_paths ? nullptr : &library_, additions, most_cpus);
+    if (sizes_pool && cpus > own) return widening.answer(query, cpus);
     // Another program may have counted for it. An interpreter may have its call in a library.
     const bool pins =
         query == CpuQuery::c_library || query == CpuQuery::pytest || may_pin_in_library(p.pid, stack) || may_pin(p.pid);
     if (pins && has_added_cpus) widening.preload(OMX_WIDE_NO_CODE, most_cpus);
 }
 
-unsigned WidePrograms::cpus_for(const DeputyProcess& p) {
+unsigned WidePrograms::cpus_for(DeputyProcess& p) {
     list_nodes(p);
     return cpus_by_last_list(p);
 }
@@ -106,23 +123,25 @@ void WidePrograms::list_nodes(const DeputyProcess& p) {
     next_listing_ = now + kListingValidS;
 }
 
-unsigned WidePrograms::cpus_by_last_list(const DeputyProcess& p) {
-    auto own = cpu_count_of(HomeTid(p.pid.value));
-    // Somebody in the job has chosen its CPUs, as taskset does.
-    if (own < cpu_count_of(HomeTid())) return 0;
-    auto cpus = cpus_of_job(p);
-    return cpus > own ? cpus : 0;
+unsigned WidePrograms::cpus_by_last_list(DeputyProcess& p) {
+    const auto own = cpu_count_of(HomeTid(p.pid.value));
+    const auto home = std::ranges::find_if(nodes_, &NodeRow::is_home);
+    const bool is_restricted = own < cpu_count_of(HomeTid()) || (home != nodes_.end() && own < home->cpus);
+    if (is_restricted || p.steering.has_chosen_cpus) return 0;
+    const auto rules = policy_.for_balancer(p);
+    const bool is_kept = p.balanced && (rules.locked || rules.bound == Bound::io);
+    if (is_kept || !rules.stays.empty() || !may_leave(p.pid, true)) return 0;
+    uint64_t cpus = cpus_of_job(p, rules);
+    for (const auto& budget : rules.budgets) cpus = std::min(cpus, own + budget.processes);
+    return cpus > own ? static_cast<unsigned>(cpus) : 0;
 }
 
-unsigned WidePrograms::cpus_of_job(const DeputyProcess& p) {
+unsigned WidePrograms::cpus_of_job(const DeputyProcess& p, const PlacementRules& rules) {
     size_t cpus = 0;
     if (p.balanced) {
-        // The pool's processes may be other programs, so only the job's own choice of nodes counts.
-        const auto& allowed = policy_.rules().nodes;
         for (const auto& node : nodes_) {
             bool is_usable = node.unusable.empty() || (node.needs_consent && setup_.allows_richer_cpus);
-            bool is_allowed = allowed.empty() || matches_node(allowed, {node.name, node.address});
-            if (node.is_home || (is_usable && is_allowed && !p.steering.locked)) cpus += node.cpus;
+            if (node.is_home || (is_usable && allows_node(rules, {node.name, node.address}))) cpus += node.cpus;
         }
     } else if (group_.is_listed()) {
         group_.await_members();

@@ -21,14 +21,14 @@ public:
     // The process is stopped behind its exec, at `stop`. Returns where that has left it.
     JobPolicy::AfterExec on_exec(DeputyProcess&, const Judgement&, JobPolicy::AfterExec stop);
     // The CPUs that its program is to count. 0: it sees what it would see without --wide.
-    unsigned cpus_for(const DeputyProcess&);
+    unsigned cpus_for(DeputyProcess&);
 
 private:
     struct Needs;
-    void widen(const DeputyProcess&, const Needs&, InitialStack&, ExecAdditions&);
+    void widen(DeputyProcess&, const Needs&, InitialStack&, ExecAdditions&);
     void list_nodes(const DeputyProcess&);
-    unsigned cpus_by_last_list(const DeputyProcess&);
-    unsigned cpus_of_job(const DeputyProcess&);
+    unsigned cpus_by_last_list(DeputyProcess&);
+    unsigned cpus_of_job(const DeputyProcess&, const PlacementRules&);
 
     const JobSetup& setup_;
     SupervisorGroup& group_;

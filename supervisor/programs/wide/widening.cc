@@ -49,12 +49,14 @@ bool Widening::may_get_files() const {
 
 void Widening::answer(CpuQuery query, unsigned cpus) {
     switch (query) {
-        case CpuQuery::none:
+        case CpuQuery::none:  // Only a rule has named it.
+            preload(OMX_WIDE_ALL_BUT_THREAD_POOLS, cpus);
             break;
         case CpuQuery::pytest:
             set_default("PYTEST_XDIST_AUTO_NUM_WORKERS", std::to_string(cpus));
             [[fallthrough]];
         case CpuQuery::c_library:
+        case CpuQuery::printed_count:
             preload(OMX_WIDE_PROGRAM, cpus);
             break;
         case CpuQuery::cat_cpuinfo:
@@ -103,7 +105,8 @@ void Widening::preload(unsigned audience, unsigned cpus) {
     if (!file) return;
     auto others = stack_.variable("LD_PRELOAD");
     stack_.append_variable("LD_PRELOAD", others ? fmt::format("{}:{}", *others, file->path) : file->path);
-    stack_.append_variable(OMX_WIDE_VARIABLE, fmt::format("{},{},{}", cpus, audience, file->descriptor));
+    stack_.append_variable(OMX_WIDE_VARIABLE,
+                           fmt::format("{},{},{},{}", cpus, pinnable_cpus_, audience, file->descriptor));
 }
 
 }  // namespace omx

@@ -11,8 +11,8 @@ namespace omx {
 class Widening {
 public:
     // Without a `library`, the process gets a copy in memory.
-    Widening(HomePid pid, InitialStack& stack, LibraryFile* library, ExecAdditions& additions)
-        : pid_(pid), stack_(stack), library_(library), additions_(additions) {}
+    Widening(HomePid pid, InitialStack& stack, LibraryFile* library, ExecAdditions& additions, unsigned pinnable_cpus)
+        : pid_(pid), stack_(stack), library_(library), additions_(additions), pinnable_cpus_(pinnable_cpus) {}
 
     void answer(CpuQuery, unsigned cpus);
     // `audience` is as in loader/wide/wide.h.
@@ -28,6 +28,7 @@ private:
     InitialStack& stack_;
     LibraryFile* library_;
     ExecAdditions& additions_;
+    unsigned pinnable_cpus_;
 };
 
 bool may_get_glibc_library(HomePid);

@@ -121,14 +121,6 @@ private:
     std::chrono::steady_clock::time_point deadline_;
 };
 
-// As the process has got it at its exec.
-std::string variable_of(const SavedProcess& process, std::string_view name) {
-    auto all = '\0' + read_proc_file(fmt::format("/proc/{}/environ", process.home_pid));
-    auto label = fmt::format("{}{}=", '\0', name);
-    auto at = all.find(label);
-    return at == std::string::npos ? "" : all.substr(at + label.size(), all.find('\0', at + 1) - at - label.size());
-}
-
 std::vector<SearchedDirectory> directories_of(const SavedJob& job) {
     std::vector<SearchedDirectory> directories;
     std::set<std::string> seen;
@@ -141,10 +133,11 @@ std::vector<SearchedDirectory> directories_of(const SavedJob& job) {
     };
     for (const auto& process : job.processes) add(process.directory.text(), false);
     // The job has begun there.
-    add(variable_of(job.processes.front(), "PWD"), false);
+    add(variable_of(HomePid(job.processes.front().home_pid), "PWD"), false);
     for (const auto& process : job.processes)
-        if (!process.is_zombie) add(variable_of(process, "TMPDIR"), true);
-    if (variable_of(job.processes.front(), "TMPDIR").empty()) add(std::string(kCommonTemporary), true);
+        if (!process.is_zombie) add(variable_of(HomePid(process.home_pid), "TMPDIR"), true);
+    if (variable_of(HomePid(job.processes.front().home_pid), "TMPDIR").empty())
+        add(std::string(kCommonTemporary), true);
     return directories;
 }
 
