@@ -482,7 +482,7 @@ Bottleneck bottleneck_of(MoveReason reason, std::span<const Site> sites) {
 std::string_view describe(MoveReason reason) {
     switch (reason) {
         case MoveReason::placed:
-            return "it has just started, its program usually computes for long, and it runs faster there";
+            return "it has just started, and is expected to run faster there";
         case MoveReason::to_data:
             return "the files that it reads and writes are there";
         case MoveReason::near_data:

@@ -186,7 +186,10 @@ TaskQueue::Decision TaskQueue::decide(const Job& job, const Waiting& task, std::
         verdict.waits = !task.heritage.has_cpu && waits_for_cpu(request, rivals, sites[kHomeSite], now - moved);
         if (!verdict.waits && is_added_worker(request, rivals, sites[kHomeSite]))
             plan = place(job, request, sites, Home::no_place_for_worker, rivals, now);
-        if (plan.target != kHomeSite) verdict = {request.pid, request.serial};
+        if (plan.target != kHomeSite) {
+            verdict = {request.pid, request.serial};
+            plan.assessment.gain_s = 0;
+        }
     } else if (is_size_trusted(request, rivals, task.has_company, now - task.since)) {
         float bytes = rivals.siblings > 0 ? rivals.sibling_bytes : request.run.memory_bytes;
         bool is_harmless = bytes - request.shared_bytes <= job.memory.available - reserve_of(job.memory.total);

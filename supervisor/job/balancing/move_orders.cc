@@ -48,10 +48,6 @@ bool MoveOrders::call_off(HomePid pid, uint64_t command) {
     return true;
 }
 
-void MoveOrders::call_off_placement(HomePid pid) {
-    if (auto order = orders_.find(pid); order != orders_.end() && !order->second.proposal) call_off(pid, 0);
-}
-
 const std::string* MoveOrders::target_of(HomePid pid) const {
     auto order = orders_.find(pid);
     return order == orders_.end() ? nullptr : &order->second.node.address;
@@ -93,7 +89,6 @@ void MoveOrders::begin(Running& order, Process& p) {
     const auto& address = order.node.address;
     order.purpose = {.kind = order.command ? Purpose::Kind::await_request : Purpose::Kind::leave,
                      .proposal = order.proposal,
-                     .is_new_fork = order.is_new_fork,
                      .was_away = p.state.is_remote(),
                      .was_wanted_home = p.state.is_wanted_home(),
                      .was_untraced = detacher_.is_to_settle(p.pid)};
@@ -103,11 +98,7 @@ void MoveOrders::begin(Running& order, Process& p) {
             detacher_.cancel_settling(pid);
         return find(order);
     }
-    if (session_.leads_to(address)) {
-        if (order.proposal) return ask(order, Step::moving, Wish::away);
-        order.outcome = outcome_of("");
-        return leave_at_once(p, order.is_new_fork);
-    }
+    if (session_.leads_to(address)) return ask(order, Step::moving, Wish::away);
     if (!p.state.is_remote()) return find(order);
     ask(order, Step::relaying, Wish::next_node, std::string(kNodeRequest) + to_hex(order.node));
 }

@@ -21,13 +21,12 @@ class OutgoingMigration;
 class ProcessTable;
 class SupervisorGroup;
 
-// At most one of `proposal` and `command` is set. An order without either places a task, and nobody hears of its end.
+// Either `proposal` or `command` is set.
 struct MoveOrder {
     HomePid pid;
-    NodeSpec node;             // An empty address is home.
-    uint64_t proposal = 0;     // The balancer's number of the move.
-    uint64_t command = 0;      // The client of the control socket, which asks the next supervisor for the move itself.
-    bool is_new_fork = false;  // As in Company.
+    NodeSpec node;          // An empty address is home.
+    uint64_t proposal = 0;  // The balancer's number of the move.
+    uint64_t command = 0;   // The client of the control socket, which asks the next supervisor for the move itself.
 };
 
 class MoveOrders {
@@ -57,7 +56,8 @@ public:
     void start(const MoveOrder&);
     // Only an order that has not begun to move its process ends. Returns whether there was one.
     bool call_off(HomePid, uint64_t command);
-    void call_off_placement(HomePid);
+    // It goes to this supervisor's node. A new fork must still be at its first stop.
+    void leave_at_once(Process&, bool is_new_fork);
     // The node of the process's order, or null.
     [[nodiscard]] const std::string* target_of(HomePid) const;
     void on_found(const NodeFound&);
@@ -91,7 +91,6 @@ private:
     void gather(Running&, Process&);
     void ask(Running&, Step, Wish, const std::string& place = {});
     void finish(const Running&, const MovedFrame&);
-    void leave_at_once(Process&, bool is_new_fork);
     void restore(Process&, const Purpose&);
     bool settle(HomePid, const Awaited&);
     void return_to_leader();

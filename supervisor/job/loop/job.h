@@ -493,7 +493,7 @@ private:
     TaskStarts starts_{setup_,  loop_,      group_,     tasks_,
                        table_,  report_,    handovers_, supervisors_,
                        orders_, placement_, stays_,     std::bind_front(&Dispatcher::renew_forecasts, &dispatcher_)};
-    Dispatcher dispatcher_{setup_, group_, tasks_, table_, policy_, role_, orders_, starts_};
+    Dispatcher dispatcher_{setup_, group_, tasks_, table_, policy_, role_, starts_};
     JobBalancing balancing_{setup_,   loop_,     link_,     control_,   stats_, tasks_,  table_,      policy_,
                             session_, detacher_, outgoing_, evictions_, role_,  orders_, dispatcher_, exposures_};
     AutomaticSaves saves_{setup_,   loop_,         link_,

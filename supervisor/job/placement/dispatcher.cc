@@ -8,7 +8,6 @@
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/slow_io/parcel.h"
 #include "supervisor/job/balancing/group_role.h"
-#include "supervisor/job/balancing/move_orders.h"
 #include "supervisor/job/balancing/program_usage.h"
 #include "supervisor/job/placement/tasks.h"
 #include "supervisor/links/group/supervisor_group.h"
@@ -71,15 +70,11 @@ void Dispatcher::recall_dispatcher(HomePid pid) {
 bool Dispatcher::on_fork_at_home(HomePid parent, Process& child) {
     if (!child.balanced || !table_.process(parent)) return false;
     tasks_.on_fork(parent, child.pid, monotonic_seconds());
-    // A driver that has begun its work stays, and its children are placed instead.
-    if (const auto* task = tasks_.find(parent); task->children == 1 && !task->has_ended_children)
-        orders_.call_off_placement(parent);
     return group_.is_leader() && enqueue(child);
 }
 
 void Dispatcher::on_exec(Process& p) {
     if (!p.balanced) return;
-    orders_.call_off_placement(p.pid);
     report(tasks_.on_exec(p.pid, program_key(p.pid, program_of(p.pid)), cpu_seconds_of(p), monotonic_seconds()));
     if (p.state.is_remote()) recall_dispatcher(tasks_.find(p.pid)->parent);
 }

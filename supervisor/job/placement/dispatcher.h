@@ -16,15 +16,8 @@ public:
     using Process = DeputyProcess;
 
     Dispatcher(const JobSetup& setup, SupervisorGroup& group, Tasks& tasks, ProcessTable& table, JobPolicy& policy,
-               GroupRole& role, MoveOrders& orders, TaskStarts& starts)
-        : setup_(setup),
-          group_(group),
-          tasks_(tasks),
-          table_(table),
-          policy_(policy),
-          role_(role),
-          orders_(orders),
-          starts_(starts) {}
+               GroupRole& role, TaskStarts& starts)
+        : setup_(setup), group_(group), tasks_(tasks), table_(table), policy_(policy), role_(role), starts_(starts) {}
 
     void join(MigrationRegistry&);
     // The child is at its first stop. Returns true if it is held there.
@@ -64,7 +57,6 @@ private:
     ProcessTable& table_;
     JobPolicy& policy_;
     GroupRole& role_;
-    MoveOrders& orders_;
     TaskStarts& starts_;
 
     Forecasts forecasts_{forecast_file()};

@@ -116,12 +116,11 @@ void TaskStarts::go_on_with_fork(Process& p) {
     const auto* thread = table_.thread(HomeTid(pid.value));
     const auto* task = tasks_.find(pid);
     if (!thread || thread->call.has_ended() || !task) return forget(pid);
-    auto verdict = queue_.held().at(pid).verdict.value_or(TaskVerdict());
     auto [kind, to] = destination_of(p);
     if (kind == Destination::Kind::undecided) return;
     p.why = std::move(forks_.extract(pid).mapped());
     if (kind == Destination::Kind::node && to == group_.id())
-        orders_.start({.pid = pid, .node = {.address = verdict.node}, .is_new_fork = true});
+        orders_.leave_at_once(p, true);
     else if (kind == Destination::Kind::node &&
              handovers_.give_stopped(p, to, {.kind = Purpose::Kind::leave, .is_new_fork = true}))
         return;

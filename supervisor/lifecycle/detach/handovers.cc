@@ -276,6 +276,7 @@ bool Handovers::take(const Handover& handover, SupervisorId from) {
             // The kernel reports a stop for job control again when it is asked.
             if (!is_plain_stop) interrupt(*t);
         } else if (is_plain_stop) {
+            if (handover.purpose.is_new_fork) interrupt(*t);
             go_on_at_home(*t->process, thread.tid);
         } else {
             t->process->state.ask(Next::replay_stop, thread.tid, thread.status);

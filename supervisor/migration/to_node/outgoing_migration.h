@@ -93,6 +93,7 @@ private:
     void start_precopy(Process&, bool stop_and_copy);
     void send_ahead(Process&, Result<Precopy>);
     bool precopy(Process&);
+    void stop_new_fork(Process&);
     void wait_for_turn(Process&);
     void has_left(Process&);
     void stay_here(Process&, const Reason&);
