@@ -1,14 +1,17 @@
 """Programs of Open MPI and MPICH, alone and under their launchers. Each job has one CPU at home."""
+import contextlib
 import os
 import pathlib
+import pty
+import re
 import shutil
 import subprocess
 
 from balancing import two_hosts
+from big_cluster import big_cluster
 from context import read_line
 from harness import isolation
 from interface import Script
-from refused_moves import cluster_of_two
 
 SOURCE = pathlib.Path(__file__).parent.parent / "programs" / "mpi_ranks.c"
 AS_ROOT = {"OMPI_ALLOW_RUN_AS_ROOT": "1", "OMPI_ALLOW_RUN_AS_ROOT_CONFIRM": "1"}
@@ -21,12 +24,22 @@ def compile_ranks(ctx, name, *options):
 
 
 class Mpi:
-    def __init__(self, ctx, name):
-        self.name, self.script = name, Script(ctx)
+    def __init__(self, ctx, name, script):
+        self.ctx, self.name, self.script = ctx, name, script
         self.work = pathlib.Path(ctx.stage.work)
-        compile_ranks(ctx, name)
-        os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
-        cluster_of_two(ctx, self.script)
+
+    def notice_for(self, command):
+        """What a wide job tells a terminal."""
+        (self.work / "stop").touch()
+        master, terminal = pty.openpty()
+        job = self.script.start("run", "--wide", f"mpirun.{self.name}", *command.split(), env=AS_ROOT, stderr=terminal)
+        job.communicate(b"", timeout=self.ctx.stage.timeout_s)
+        self.ctx.expect(job.returncode == 0, f"{command} has failed")
+        os.write(terminal, b"end\n")
+        lines = list(iter(lambda: read_line(master).decode().strip() or "end", "end"))
+        os.close(master)
+        os.close(terminal)
+        return lines
 
     def check(self, command, ranks, memory, *options, **variables):
         """If the ranks share no memory, one of them must be able to finish on the other node."""
@@ -39,46 +52,72 @@ class Mpi:
             self.script.is_at(pids[-1], "beta")
         (self.work / "stop").touch()
         self.script.ends(job, 0, rf"\A{ranks} ranks, preloaded: {variables.get('LD_PRELOAD', 'nothing')}\n\Z", r"\A\Z")
+        return pids
+
+
+@contextlib.contextmanager
+def mpi_in_big_cluster(ctx, name):
+    compile_ranks(ctx, name)
+    os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
+    with big_cluster(ctx) as script:
+        yield Mpi(ctx, name, script)
 
 
 def case_programs_of_open_mpi_leave_home(ctx):
-    mpi = Mpi(ctx, "openmpi")
-    mpi.check("./ranks", 1, "apart")
-    mpi.check("mpirun -np $(nproc) ./ranks", 2, "apart", "--wide")
-    many = os.cpu_count() + 1
-    mpi.check(f"mpirun --bind-to core -np {many} ./ranks", many, "apart", "--wide")
-    mpi.check(f"mpirun --host localhost --bind-to core -np {many} ./ranks", many, "shares", "--wide")
-    mpi.check(f"mpirun -N {many} ./ranks", many, "shares", "--wide")
-    mpi.check("mpirun --oversubscribe -np 2 ./ranks", 2, "shares")
-    (mpi.work / ".openmpi").mkdir()
-    (mpi.work / ".openmpi" / "mca-params.conf").write_text("btl = self,vader\n")
-    mpi.check("mpirun -np 3 ./ranks", 3, "shares", "--wide")
+    with mpi_in_big_cluster(ctx, "openmpi") as mpi:
+        mpi.check("./ranks", 1, "apart")
+        many = os.cpu_count() + 1
+        mpi.check(f"mpirun --bind-to core -np {many} ./ranks", many, "apart", "--wide")
+        mpi.check(f"mpirun --host localhost --bind-to core -np {many} ./ranks", many, "shares", "--wide")
+        mpi.check(f"mpirun -N {many} ./ranks", many, "shares", "--wide")
+        mpi.check("mpirun --oversubscribe -np 2 ./ranks", 2, "shares")
+        (mpi.work / ".openmpi").mkdir()
+        (mpi.work / ".openmpi" / "mca-params.conf").write_text("btl = self,vader\n")
+        mpi.check("mpirun -np 3 ./ranks", 3, "shares", "--wide")
+
+
+def case_ranks_of_open_mpi_begin_on_the_node_only_if_any_transport_suits_them(ctx):
+    with mpi_in_big_cluster(ctx, "openmpi") as mpi:
+        for command in "-np 4 ./ranks", "--mca btl self,tcp -np 4 nice ./ranks":
+            pids = mpi.check(f"mpirun {command}", 4, "apart", "--wide")
+            log = ctx.stage.nodes["alpha"].log()
+            placed = [pid for pid in pids if re.search(f"moved process {pid} .*it has just started", log)]
+            ctx.expect(len(placed) == 3, f"of the ranks of {command} only {placed} begin on the node:\n{log}")
+        ctx.expect(not mpi.notice_for("-np 3 ./ranks"), "ranks that spread cause a notice")
+        # The window is made in a library.
+        compile_ranks(ctx, "openmpi", "-DWITH_WINDOW", "-Dmain=run", "-shared", "-fPIC")
+        (mpi.work / "ranks").rename(mpi.work / "libranks.so")
+        main = "int run(), MPI_Wtick(); int main(int c, char** v) { return c > 9 ? MPI_Wtick() : run(c, v); }"
+        subprocess.run(["mpicc.openmpi", "-xc", "-", "-oranks", "-L.", "-lranks", "-lmpi", "-Wl,-rpath,$ORIGIN"],
+                       input=main, text=True, cwd=mpi.work, check=True)
+        lines = mpi.notice_for("-np 3 ./ranks")
+        ctx.expect(len(lines) == 1 and "the 3 ranks" in lines[0] and "self,tcp" in lines[0], f"it says {lines}")
 
 
 def case_programs_of_mpich_leave_home(ctx):
-    mpi = Mpi(ctx, "mpich")
-    mpi.check("./ranks", 1, "apart", LD_PRELOAD="libm.so.6")
-    mpi.check("mpirun -np $(nproc) env ./ranks", 2, "apart", "--wide")
-    mpi.check("mpirun -np 2 ./ranks", 2, "shares")
-    mpi.check("unshare -cn mpirun -np 2 ./ranks", 2, "shares", "--wide")
-    mpi.check("mpirun -np 1 setpriv --nnp ./ranks : -np 1 ./ranks", 2, "shares", "--wide")
-    mpi.check("./ranks", 1, "shares", UCX_TLS="self,sm")
-    compile_ranks(ctx, "mpich", "-DWITH_WINDOW")
-    mpi.check("mpirun -np 2 nice ./ranks", 2, "shares", "--wide")
-    mpi.check("mpirun -np 1 sh -c 'mpirun -np 2 ./ranks'", 2, "shares")
+    with mpi_in_big_cluster(ctx, "mpich") as mpi:
+        mpi.check("./ranks", 1, "apart", LD_PRELOAD="libm.so.6")
+        mpi.check("mpirun -np 1 ./ranks", 1, "apart")
+        mpi.check("./ranks", 1, "shares", UCX_TLS="self,sm")
+        mpi.check("mpirun -np 1 sh -c 'mpirun -np 2 ./ranks'", 2, "shares")
+
+
+def case_ranks_of_mpich_stay_on_one_machine_and_say_so(ctx):
+    with mpi_in_big_cluster(ctx, "mpich") as mpi:
+        mpi.check("mpirun -np 3 ./ranks", 3, "shares", "--wide")
+        lines = mpi.notice_for("-np 3 env ./ranks")
+        ctx.expect(len(lines) == 1 and "the 3 ranks" in lines[0] and "stay at home" in lines[0], f"it says {lines}")
 
 
 def case_mpi_ranks_that_compute_use_both_hosts(ctx):
     stop = pathlib.Path(ctx.stage.work, "stop")
     with two_hosts(ctx) as hosts:
-        for name in "openmpi", "mpich":
-            compile_ranks(ctx, name)
-            job = hosts.cluster.start(ctx.stage.omxsup, "run", "--wide", f"mpirun.{name}", "-np", "2", "./ranks", "80",
-                                      **AS_ROOT)
-            hosts.await_away([int(read_line(job.stdout.fileno(), ctx.stage.timeout_s).split()[0]) for _ in range(2)], 1)
-            stop.touch()
-            Script(ctx).ends(job, 0, "^2 ranks")
-            stop.unlink()
+        compile_ranks(ctx, "openmpi")
+        job = hosts.cluster.start(ctx.stage.omxsup, "run", "--wide", "mpirun.openmpi", "-np", "2", "./ranks", "80",
+                                  **AS_ROOT)
+        hosts.await_away([int(read_line(job.stdout.fileno(), ctx.stage.timeout_s).split()[0]) for _ in range(2)], 1)
+        stop.touch()
+        Script(ctx).ends(job, 0, "^2 ranks")
 
 
 def case_a_guest_that_spins_in_polls_seldom_asks_home(ctx):

@@ -14,7 +14,7 @@ LOOPBACK = {"host": "127.0.0.1", "protocol": "tcp://", "dashboard_address": None
 
 
 def running_size():
-    with distributed.LocalCluster(**LOOPBACK) as cluster:
+    with distributed.LocalCluster(n_workers=2, **LOOPBACK) as cluster:
         workers = list(cluster.scheduler.workers.values())
         return len(workers), workers[0].nthreads, workers[0].memory_limit
 
@@ -38,7 +38,7 @@ if __name__ == "__main__":
     assert cloudpickle.loads(cloudpickle.dumps(dask.system)) is dask.system
     dask.threaded.get({"task": (abs, 1)}, "task")
     print(json.dumps({
-        "grow": [running_size(), planned_size(None, None, 1, memory_limit="1GB"),
+        "grow": [planned_size(), planned_size(None, None, 1, memory_limit="1GB"),
                  planned_size(n_workers=len(os.sched_getaffinity(0)))],
-        "stay": [planned_size(n_workers=1), planned_size(processes=False), dask.threaded.default_pool._max_workers,
-                 len(sys.meta_path), size_with_few_descriptors()]}))
+        "stay": [running_size(), planned_size(n_workers=4, threads_per_worker=2), planned_size(processes=False),
+                 dask.threaded.default_pool._max_workers, len(sys.meta_path), size_with_few_descriptors()]}))

@@ -28,6 +28,12 @@ int main(int count, char** words) {
     MPI_Init(&count, &words);
     MPI_Comm_rank(MPI_COMM_WORLD, &rank);
     MPI_Comm_size(MPI_COMM_WORLD, &size);
+    int neighbours = 0;
+    MPI_Comm machine;
+    MPI_Comm_split_type(MPI_COMM_WORLD, MPI_COMM_TYPE_SHARED, 0, MPI_INFO_NULL, &machine);
+    MPI_Comm_size(machine, &neighbours);
+    MPI_Comm_free(&machine);
+    if (neighbours != size) abort();
 #ifdef WITH_WINDOW
     void* base = NULL;
     MPI_Win window;
@@ -41,10 +47,6 @@ int main(int count, char** words) {
         MPI_Allreduce(own, sums, 2, MPI_INT, MPI_SUM, MPI_COMM_WORLD);
         if (sums[1] != size * round + size * (size - 1) / 2) abort();
     }
-    // The others disconnect first, while rank 0 still answers them.
-    int found = 0;
-    for (double end = MPI_Wtime() + 0.1; rank == 0 && size > 1 && MPI_Wtime() < end;)
-        MPI_Iprobe(MPI_ANY_SOURCE, 0, MPI_COMM_WORLD, &found, MPI_STATUS_IGNORE);
     MPI_Finalize();
     if (rank == 0) printf("%d ranks, preloaded: %s\n", size, getenv("LD_PRELOAD") ? getenv("LD_PRELOAD") : "nothing");
 }

@@ -99,7 +99,6 @@ RECIPES = {
     "snakemake": workflow("32_000_000"),
     "snakemake-short": workflow(STEPS),
     "openmpi": mpi("openmpi"),
-    "mpich": mpi("mpich"),
     "povray": recipe("seq 12 | xargs -P$(nproc) -I% povray -D +WT1 +FB +KFF12 +SF% +EF% +Oout- scene.pov",
                      {"scene.pov": SCENE}, "povray"),
     "jupyter": recipe("jupyter-nbconvert --execute --to markdown --stdout a.ipynb", WORK | {"maker.py": NOTEBOOK},

@@ -29,7 +29,7 @@ test_requirements=(
     zsh:program:zsh fish:program:fish fuse3:program:fusermount3 liblmdb0:library:liblmdb.so.0
     bubblewrap:program:bwrap
     bindfs:program:bindfs e2fsprogs:program:mkfs.ext4 mount:program:mount squashfs-tools:program:mksquashfs
-    musl-tools:program:musl-gcc python3-distributed:module:distributed
+    musl-tools:program:musl-gcc python3-distributed:module:distributed python3-joblib:module:joblib
     openmpi-bin:program:mpirun libopenmpi-dev:program:mpicc mpich:program:mpirun libmpich-dev:program:mpicc
     uidmap:program:newuidmap btrfs-progs:program:mkfs.btrfs
 )

@@ -6,6 +6,7 @@
 #include "loader/image/hard_limits.h"
 #include "loader/image/image_check.h"
 #include "loader/os/task_stat.h"
+#include "loader/os/task_status.h"
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/files/procfs/proc_queries.h"
@@ -19,7 +20,7 @@
 namespace omx {
 namespace {
 
-constexpr std::chrono::milliseconds kTripPoll{100};
+constexpr std::chrono::milliseconds kTripPoll{100}, kPollOfAddedWorker{2};
 // After that time the node's CPU may have been given to another process, so the balancer decides.
 constexpr std::chrono::milliseconds kPlacementLasts{1500};
 constexpr std::string_view kUsedTooOften = "it computes too little between its uses of a semaphore that it maps shared";
@@ -30,6 +31,9 @@ bool maps_named_semaphore(HomePid pid) {
         return e.shared && e.end - e.start == kPage && e.path.starts_with("/dev/shm/");
     });
 }
+
+// Home has no room for all workers of a wide pool, so each must be gone before it begins its task.
+bool may_be_added_worker(const DeputyProcess& p) { return p.balanced && p.steering.is_wide; }
 
 }  // namespace
 
@@ -51,7 +55,7 @@ void ReturnTrips::on_fork_at_home(HomePid parent, const Process& child) {
 void ReturnTrips::await_work(HomePid pid) {
     auto& trip = trips_[pid];
     trip = {.cpu_before_s = cpu_seconds_at_home(pid), .attempts = trip.attempts};
-    if (!next_poll_.is_set()) next_poll_.ring_in(kTripPoll);
+    next_poll_.ring_in(kPollOfAddedWorker);
 }
 
 bool ReturnTrips::is_cancelled(const Process* p) const {
@@ -67,6 +71,7 @@ bool ReturnTrips::may_leave_now(HomePid pid) const {
 
 void ReturnTrips::poll() {
     std::erase_if(trips_, [this](const auto& each) { return is_cancelled(table_.process(each.first)); });
+    auto pause = kTripPoll;
     std::vector<HomePid> pids;
     std::ranges::copy(std::views::keys(trips_), std::back_inserter(pids));
     for (auto pid : pids) {
@@ -76,16 +81,21 @@ void ReturnTrips::poll() {
             sample_if_due(*p);
         else if (may_leave_now(pid))
             send_if_due(*p);
+        if (may_be_added_worker(*p) && !p->state.is_remote() && !p->departure) pause = kPollOfAddedWorker;
     }
-    if (!trips_.empty()) next_poll_.ring_in(kTripPoll);
+    if (!trips_.empty()) next_poll_.ring_in(pause);
 }
 
-// It first computes for as long as the move takes, and twice as long before each further attempt. So a worker has
-// opened all its semaphores by then, and a process that keeps coming home spends ever less of its time on moves.
+// It first computes for a moment, and twice as long before each further attempt. So a worker has opened all its
+// semaphores by then, and a process that keeps coming home spends ever less of its time on moves.
 void ReturnTrips::send_if_due(Process& p) {
+    constexpr float kOpeningS = 0.003F;
+    constexpr int kIdleAttempts = 3;
     const auto& trip = trips_.at(p.pid);
     float worked_s = cpu_seconds_at_home(p.pid) - trip.cpu_before_s;
-    if (worked_s < std::ldexp(migration_cost_s(p.pid), trip.attempts)) return;
+    const bool is_urgent = may_be_added_worker(p);
+    const bool is_idle = is_urgent && trip.attempts < kIdleAttempts && TaskStatus(p.pid).state() == 'S';
+    if (!is_idle && worked_s < std::ldexp(is_urgent ? kOpeningS : migration_cost_s(p.pid), trip.attempts)) return;
     bool is_suited = maps_named_semaphore(p.pid) && check_limits(p.pid, setup_.node_limits);
     auto group = is_suited ? outgoing_.who_leaves_with(p.pid) : std::vector{p.pid};
     for (auto pid : group)
@@ -93,7 +103,7 @@ void ReturnTrips::send_if_due(Process& p) {
             member->second = {.cpu_before_s = cpu_seconds_at_home(pid), .attempts = member->second.attempts + 1};
     if (!is_suited || !std::ranges::all_of(group, std::bind_front(&ReturnTrips::may_leave_now, this))) return;
     for (auto pid : group) trips_.at(pid).is_sent = true;
-    if (auto refusal = outgoing_.send_away(p); !refusal.empty()) p.why = "it can't leave: " + refusal;
+    if (auto refusal = outgoing_.send_away(p, is_urgent); !refusal.empty()) p.why = "it can't leave: " + refusal;
 }
 
 void ReturnTrips::sample_if_due(const Process& p) {

@@ -80,10 +80,10 @@ std::string_view OutgoingMigration::why_not_now(Process& p) const {
 }
 
 // Why it can't, if it is clear at once; else it will go, with all who share memory with it, or stay with the reason.
-std::string OutgoingMigration::send_away(Process& p, bool is_new_fork) {
+std::string OutgoingMigration::send_away(Process& p, bool is_new_worker) {
     if (p.state.is_remote() || p.departure) return {};
     auto company = std::make_shared<Company>();
-    company->is_new_fork = is_new_fork;
+    company->is_new_worker = is_new_worker;
     company->all = who_leaves_with(p.pid);
     if (company->all.size() > 1 && !setup_.node_features.has(Feature::remote_memory)) p.steering.keep_with_sharers();
     for (auto pid : company->all)
@@ -131,10 +131,10 @@ void OutgoingMigration::have_expected(Process& p) {
     if (setup_.node_features.has(Feature::containers)) expect.inner = p.ids.inner_pid();
     link_.send(FrameType::expect, 0, expect);
     // It would take home's memory while the node fetches its files.
-    if (p.departure->company->is_new_fork && p.departure->company->all.size() == 1) stop_new_fork(p);
+    if (p.departure->company->is_new_worker && p.departure->company->all.size() == 1) stop_new_worker(p);
 }
 
-void OutgoingMigration::stop_new_fork(Process& p) {
+void OutgoingMigration::stop_new_worker(Process& p) {
     if (table_.thread(HomeTid(p.pid.value)) && !TaskStatus(p.pid).has_ended() && may_interrupt_calls(p.pid))
         come_to_rest(p);
 }
@@ -162,7 +162,7 @@ void OutgoingMigration::on_expected(const ExpectedFrame& expected) {
 // takes no signal.
 void OutgoingMigration::wait_for_turn(Process& p) {
     auto& d = *p.departure;
-    if (!d.company->is_new_fork || !d.other.family || d.company->all.size() > 1) return;
+    if (!d.company->is_new_worker || !d.other.family || d.company->all.size() > 1) return;
     d.has_rooms = true;
     TaskStatus status(p.pid);
     if (status.pending() & ~status.mask("SigBlk") & ~status.mask("SigIgn") & ~(uint64_t{1} << (SIGWINCH - 1)))

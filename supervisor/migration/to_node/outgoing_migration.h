@@ -60,7 +60,7 @@ public:
 
     void join(MigrationRegistry&);
     std::vector<HomePid> who_leaves_with(HomePid) const;
-    std::string send_away(Process&, bool is_new_fork = false);
+    std::string send_away(Process&, bool is_new_worker = false);
     void have_expected(Process&);
     void rest_to_leave(Thread&);
     void leave_if_all_rest(Process&);
@@ -93,7 +93,7 @@ private:
     void start_precopy(Process&, bool stop_and_copy);
     void send_ahead(Process&, Result<Precopy>);
     bool precopy(Process&);
-    void stop_new_fork(Process&);
+    void stop_new_worker(Process&);
     void wait_for_turn(Process&);
     void has_left(Process&);
     void stay_here(Process&, const Reason&);

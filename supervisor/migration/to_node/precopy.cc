@@ -47,7 +47,7 @@ void OutgoingMigration::start_precopy(Process& p, bool stop_and_copy) {
     p.departure->has_rooms = true;
     auto& d = *p.departure;
     // A member of a group sends a round even so, because its relatives in that group wait for the end of its turn.
-    stop_and_copy |= d.company->is_new_fork && (!d.other.family || d.company->all.size() == 1);
+    stop_and_copy |= d.company->is_new_worker && (!d.other.family || d.company->all.size() == 1);
     if (stop_and_copy && !d.other.family) return send_ahead(p, Precopy::stop_and_copy(p.pid, d.other));
     auto lead = table_.thread(HomeTid(p.pid.value));
     if (stop_and_copy || !lead || p.stopped || lead->long_write || !lead->call.is_at_home() ||

@@ -22,8 +22,8 @@ namespace omx {
 // Who leave home together, because they share memory: all of them, or nobody.
 struct Company {
     std::vector<HomePid> all;
-    // It has done nothing yet that it could go on with, so it needs no pre-copy, and stands still until it has left.
-    bool is_new_fork = false;
+    // A new worker must not begin its task at home, so it gets no pre-copy, and stands still until it has left.
+    bool is_new_worker = false;
     std::vector<HomePid> at_home;       // who was there when they were asked, and shares nothing with them
     std::map<FileId, uint64_t> memory;  // what they share that has no file: how they name it on their way
     SentMemory sent;                    // … and what of it is in the pages of one of them

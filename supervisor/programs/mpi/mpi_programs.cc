@@ -33,8 +33,7 @@ void change_stack(HomePid pid, const std::function<void(InitialStack&)>& change)
 }  // namespace
 
 bool is_rank_over_tcp(HomePid pid) {
-    const auto transports = variable_of(pid, "OMPI_MCA_btl");
-    return (transports == "self,tcp" || transports == "tcp,self") && variable_of(pid, "PMIX_MCA_gds") == "hash";
+    return is_only_tcp(variable_of(pid, "OMPI_MCA_btl")) && variable_of(pid, "PMIX_MCA_gds") == "hash";
 }
 
 std::shared_ptr<void> MpiPrograms::prepare_for_exec(const DeputyProcess& p, std::function<void()> done) {

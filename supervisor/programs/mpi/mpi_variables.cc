@@ -43,7 +43,10 @@ void allow_more_ranks_than_cores(const MpiLaunch& launch, MpiVariables& variable
 
 void choose_tcp(const MpiLaunch& launch, MpiVariables& variables) {
     const auto* fabric = launch.find("mtl");
-    if (launch.must_keep_transport() || !may_select(launch, "btl", "tcp") || !may_select(launch, "pml", "ob1") ||
+    const auto* transports = launch.find("btl");
+    const bool is_chosen = transports && is_only_tcp(transports->value);
+    const bool is_harmless = !launch.must_keep_transport() && may_select(launch, "btl", "tcp");
+    if (!(is_chosen || is_harmless) || !may_select(launch, "pml", "ob1") ||
         (fabric && !fabric->value.starts_with('^')) ||
         launch.has_any({"btl_tcp_if_include", "btl_tcp_if_exclude", "UCX_TLS"}))
         return;

@@ -6,6 +6,8 @@ namespace omx {
 
 using MpiVariables = std::map<std::string, std::string>;
 
+inline bool is_only_tcp(std::string_view transports) { return transports == "self,tcp" || transports == "tcp,self"; }
+
 // More ranks than `home_cpus` are prepared to spread if `may_spread`. No variable overrides a choice of the user.
 MpiVariables variables_for(const MpiLaunch&, size_t home_cpus, bool may_spread);
 
