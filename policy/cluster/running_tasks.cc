@@ -10,7 +10,7 @@ NodeId key_of(std::span<const Site> sites, const Site& site) { return &site == s
 
 // A process that polls for a file waits as much as one that sleeps.
 bool is_active(const ProcessRecord& record) {
-    constexpr float kBusyShare = 0.1F, kBusyBytesPerS = 1e6F;
+    constexpr float kBusyShare = 0.05F, kBusyBytesPerS = 1e6F;
     const auto& usage = record.report.usage;
     return record.moving || usage.bytes > kBusyBytesPerS ||
            (record.is_away() ? 2 * usage.cpu : usage.demand) >= kBusyShare;

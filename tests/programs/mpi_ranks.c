@@ -49,5 +49,6 @@ int main(int count, char** words) {
     }
     MPI_Finalize();
     if (rank == 0) printf("%d ranks, preloaded: %s\n", size, getenv("LD_PRELOAD") ? getenv("LD_PRELOAD") : "nothing");
+    return 0;
 }
 #endif

@@ -77,8 +77,8 @@ void MpiPrograms::tell_if_ranks_stay_home(const DeputyProcess& p) {
     last_launcher_ = parent;
     const auto home = scheduling_of(HomeTid(parent.value));
     if (!home || std::strtoul(ranks.c_str(), nullptr, 10) <= home->cpus.size() || is_rank_over_tcp(p.pid)) return;
-    report_.tell_person(fmt::format("the {} ranks of this MPI job share memory, so they stay at home, on {} CPUs; {}",
-                                    printable(ranks), home->cpus.size(),
+    report_.tell_person(fmt::format("the {} ranks of this MPI job share memory, so they stay at home; {}",
+                                    printable(ranks),
                                     of_open_mpi.empty() ? "start fewer, or give mpirun a host list"
                                                         : "if they make no windows, give mpirun `--mca btl self,tcp`"));
 }
