@@ -113,7 +113,7 @@ TEST_CASE_FIXTURE(QueueBench, "tasks go to few nodes, and only to the free CPUs 
 }
 
 TEST_CASE_FIXTURE(QueueBench, "the idle workers of a wide pool take one CPU each, on every machine") {
-    add_node("slow", {.cpus = 3, .speed = 0.2F});
+    add_node("some", {.cpus = 3});
     add_node("other", {.cpus = 2});
     widen();
     sites[kHomeSite].cpus = 2;
@@ -131,6 +131,11 @@ TEST_CASE_FIXTURE(QueueBench, "the idle workers of a wide pool take one CPU each
         task.is_known = false;
         task.run = {};
         CHECK(start_idle(7) == "hhoosss");
+    }
+    SUBCASE("a node is slower than a shared CPU at home") {
+        sites[1].speed = 0.2F;
+        barred = {sites[2].id};
+        CHECK(start_idle(5) == "hhsss");
     }
     SUBCASE("no node can take them") {
         barred = {sites[1].id, sites[2].id};

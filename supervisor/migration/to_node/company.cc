@@ -1,5 +1,5 @@
-// Who leaves home together, because they share memory: all take each step of outgoing_migration.cc when all are ready
-// for it, and if one has to stay, all do.
+// Who leaves home together, because they share memory: all take each step of outgoing_migration.cc when all are ready for it, and if one
+// has to stay, all do.
 #include <linux/kcmp.h>
 
 #include <algorithm>
@@ -48,8 +48,7 @@ std::vector<HomePid> neighbours_of(HomePid pid) {
     return found;
 }
 
-// Known before it is stopped for nothing: that ends some waits, or has them begin anew
-// (docs/reference/limits-reference.md).
+// Known before it is stopped for nothing: that ends some waits, or has them begin anew (docs/reference/limits-reference.md).
 std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
     auto its = shared_mappings_of({pid});
     if (its.empty()) return {pid};
@@ -60,15 +59,12 @@ std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
     if (!session_.is_up() || setup_.node_features.has(Feature::remote_memory))
         drop_separable(mappings, [this](HomePid each) { return table_.process(each)->steering.stays_with_sharers(); });
     auto all = who_travels_with(pid, mappings);
-    // The child of a vfork has all of its parent's, until it executes: that one can't come to rest before, nor needs it
-    // then.
+    // The child of a vfork has all of its parent's, until it executes: that one can't come to rest before, nor needs it then.
     auto has_its_parents = [&](HomePid other) {
         HomePid parent(static_cast<pid_t>(TaskStatus(other).number("PPid").value_or(0)));
         return std::ranges::find(all, parent) != all.end() && have_one(KCMP_VM, other, parent);
     };
-    auto is_borrowed = [&](HomePid other) {
-        return other != pid && (have_one(KCMP_VM, pid, other) || has_its_parents(other));
-    };
+    auto is_borrowed = [&](HomePid other) { return other != pid && (have_one(KCMP_VM, pid, other) || has_its_parents(other)); };
     std::vector<HomePid> travellers;
     std::ranges::remove_copy_if(all, std::back_inserter(travellers), is_borrowed);
     return travellers;
@@ -88,20 +84,17 @@ std::string OutgoingMigration::send_away(Process& p, bool is_new_worker) {
     if (company->all.size() > 1 && !setup_.node_features.has(Feature::remote_memory)) p.steering.keep_with_sharers();
     for (auto pid : company->all)
         if (auto why = why_not_now(*table_.process(pid)); !why.empty())
-            return pid == p.pid ? std::string(why)
-                                : fmt::format("process {} shares memory with it: {}", pid.value, why);
+            return pid == p.pid ? std::string(why) : fmt::format("process {} shares memory with it: {}", pid.value, why);
     for (auto pid : company->all)
         if (auto may = may_interrupt_calls(pid); !may) return may.error().what;
     for (auto pid : company->all)
-        if (auto fits = table_.process(pid)->cpu_needs.check(setup_.node_cpu, setup_.hello.cpu); !fits)
-            return fits.error().what;
+        if (auto fits = table_.process(pid)->cpu_needs.check(setup_.node_cpu, setup_.hello.cpu); !fits) return fits.error().what;
     for (auto pid : company->all)
         if (auto may = table_.process(pid)->ids.may_go_to(setup_.node_features); !may) return may.error().what;
     for (auto pid : company->all)
         if (auto why = policy_.why_not_to(*table_.process(pid)); !why.empty()) return why;
     for (auto& [pid, other] : table_.processes())
-        if (!other->state.is_remote() && std::ranges::find(company->all, pid) == company->all.end())
-            company->at_home.push_back(pid);
+        if (!other->state.is_remote() && std::ranges::find(company->all, pid) == company->all.end()) company->at_home.push_back(pid);
     for (auto pid : company->all) announce(*table_.process(pid), company);
     return {};
 }
@@ -110,7 +103,7 @@ void OutgoingMigration::announce(Process& p, const std::shared_ptr<Company>& com
     p.begin_departure();
     p.departure->company = company;
     p.departure->neighbours = neighbours_of(p.pid);
-    if (!old_copies_.has_old_copy(p.pid)) have_expected(p);  // else when nothing of its last visit there is left
+    if (!old_copies_.has_old_copy(p.pid)) have_expected(p);             // else when nothing of its last visit there is left
 }
 
 void OutgoingMigration::have_expected(Process& p) {
@@ -118,12 +111,9 @@ void OutgoingMigration::have_expected(Process& p) {
         if (auto still = table_.process(pid); still && still->departure) have_expected(*still);
     };
     if (file_server_.lookups().look_up(p.pid, go_on)) return;
-    auto registrar = [&](UniqueFd file, const std::string&) {
-        return file_server_.register_file(p.pid, std::move(file));
-    };
+    auto registrar = [&](UniqueFd file, const std::string&) { return file_server_.register_file(p.pid, std::move(file)); };
     auto all = company_of(p);
-    bool others_stand =
-        std::ranges::any_of(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::setup; });
+    bool others_stand = std::ranges::any_of(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::setup; });
     auto& other = p.departure->other;
     if (!others_stand) other = OtherSide::of(p.pid, setup_.node_features.has(Feature::families));
     p.has_stub = true;
@@ -131,12 +121,9 @@ void OutgoingMigration::have_expected(Process& p) {
     if (setup_.node_features.has(Feature::containers)) expect.inner = p.ids.inner_pid();
     link_.send(FrameType::expect, 0, expect);
     // It would take home's memory while the node fetches its files.
-    if (p.departure->company->is_new_worker && p.departure->company->all.size() == 1) stop_new_worker(p);
-}
-
-void OutgoingMigration::stop_new_worker(Process& p) {
-    if (table_.thread(HomeTid(p.pid.value)) && !TaskStatus(p.pid).has_ended() && may_interrupt_calls(p.pid))
-        come_to_rest(p);
+    bool stops_now = p.departure->company->is_new_worker && p.departure->company->all.size() == 1;
+    bool can_stop = stops_now && table_.thread(HomeTid(p.pid.value)) && !TaskStatus(p.pid).has_ended();
+    if (can_stop && may_interrupt_calls(p.pid)) come_to_rest(p);
 }
 
 // Who leaves with it, itself included, and hasn't ended meanwhile.
@@ -158,15 +145,13 @@ void OutgoingMigration::on_expected(const ExpectedFrame& expected) {
     leave_if_all_rest(p);
 }
 
-// The node takes the members of a family one by one, and says twice a second that it is not ready. A stopped process
-// takes no signal.
+// The node takes the members of a family one by one, and says twice a second that it is not ready. A stopped process takes no signal.
 void OutgoingMigration::wait_for_turn(Process& p) {
     auto& d = *p.departure;
     if (!d.company->is_new_worker || !d.other.family || d.company->all.size() > 1) return;
     d.has_rooms = true;
     TaskStatus status(p.pid);
-    if (status.pending() & ~status.mask("SigBlk") & ~status.mask("SigIgn") & ~(uint64_t{1} << (SIGWINCH - 1)))
-        return stay(p, "it has got a signal");
+    if (status.pending() & ~status.mask("SigBlk") & ~status.mask("SigIgn") & ~(uint64_t{1} << (SIGWINCH - 1))) return stay(p, "it has got a signal");
 }
 
 // When the node has what all of them map, and nearly all of their memory.
@@ -180,7 +165,7 @@ void OutgoingMigration::stop_to_leave(Process& p) {
     std::erase_if(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::setup; });
     for (auto each : all) {
         auto main = table_.thread(HomeTid(each->pid.value));
-        bool ends = !main || main->call.has_ended();  // and may not have got there yet
+        bool ends = !main || main->call.has_ended();              // and may not have got there yet
         if (ends || TaskStatus(each->pid).has_ended()) return stay(*each, kLeaderless);
         if (auto may = may_interrupt_calls(each->pid); !may) return stay(*each, may.error().what);
     }
@@ -189,7 +174,7 @@ void OutgoingMigration::stop_to_leave(Process& p) {
 
 static void come_to_rest(DeputyProcess& p) {
     p.departure->state.advance(MigrationPhase::freezing);
-    p.vdsos = vdsos_of(HomeTid(p.pid.value));  // while it runs: of many mappings that takes long
+    p.vdsos = vdsos_of(HomeTid(p.pid.value));                      // while it runs: of many mappings that takes long
     for (auto& [tid, t] : p.threads) {
         t->asleep = asleep(tid);
         if (!t->call.has_ended()) t->call.run_at_home();
@@ -212,14 +197,14 @@ void OutgoingMigration::leave_if_all_rest(Process& p) {
     bool more = std::ranges::all_of(p.threads, rests) && count(p) > p.threads.size();
     if (more && has_kernels_threads(p.pid)) return stay(p, kHasRing);
     auto all_rest = [&](Process* each) {
-        return each->departure->state.phase() == MigrationPhase::freezing &&
-               std::ranges::all_of(each->threads, rests) && count(*each) == each->threads.size() &&
-               each->departure->expected_there && each->departure->precopy == Departure::Precopying::no;
+        return each->departure->state.phase() == MigrationPhase::freezing && std::ranges::all_of(each->threads, rests) &&
+               count(*each) == each->threads.size() && each->departure->expected_there &&
+               each->departure->precopy == Departure::Precopying::no;
     };
     if (!std::ranges::all_of(company_of(p), all_rest) || takes_newcomers_along(p)) return;
     p.departure->company->others.emplace(p.departure->company->all);
     for (auto each : company_of(p)) {
-        if (!each->departure) return;  // one of them stays, and so do all
+        if (!each->departure) return;                              // one of them stays, and so do all
         if (auto ready = set_out(*each); !ready) return stay(*each, ready.error().what);
     }
 }
@@ -245,8 +230,8 @@ bool OutgoingMigration::takes_newcomers_along(Process& p) {
     return waits;
 }
 
-// It has ended, or executes another program, before it left. The others don't need it, unless images have been taken:
-// what they share may have been with its pages.
+// It has ended, or executes another program, before it left. The others don't need it, unless images have been taken: what they
+// share may have been with its pages.
 void OutgoingMigration::breaks_away(Process& p) {
     auto d = p.end_departure();
     if (!d) return;
@@ -272,15 +257,14 @@ bool has_in_common(const Departure& d, const Image& image) {
 }
 }  // namespace
 
-// Why a file that it has mapped shared can't be on the node, too, any more. Who has it there and is on his way home
-// will have it here.
+// Why a file that it has mapped shared can't be on the node, too, any more. Who has it there and is on his way home will
+// have it here.
 std::string_view OutgoingMigration::shares_no_more(const Departure& d) const {
     if (std::ranges::any_of(d.shared, [](auto& f) { return f->over; }))
         return "another process is about to use a file that it has mapped shared";
     auto takes_one_home = [&](auto& other) {
         auto& p = *other.second;
-        return p.state.is_remote() && p.is_leaving_its_node() &&
-               (!p.homecoming->image || has_in_common(d, *p.homecoming->image));
+        return p.state.is_remote() && p.is_leaving_its_node() && (!p.homecoming->image || has_in_common(d, *p.homecoming->image));
     };
     if (d.shared.empty() || std::ranges::none_of(table_.processes(), takes_one_home)) return {};
     return "a process that has mapped a file shared with it is on its way home";
@@ -299,9 +283,7 @@ void OutgoingMigration::keep_who_shares_files_with(const Process& p) {
 void OutgoingMigration::is_there(Process& p) {
     p.departure->state.advance(MigrationPhase::restored);
     auto all = company_of(p);
-    if (std::ranges::any_of(all,
-                            [](Process* each) { return each->departure->state.phase() != MigrationPhase::restored; }))
-        return;
+    if (std::ranges::any_of(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::restored; })) return;
     for (auto each : all)
         if (auto why = shares_no_more(*each->departure); !why.empty()) return stay(*each, why);
     for (auto each : all) has_left(*each);

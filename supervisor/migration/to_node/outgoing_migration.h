@@ -93,7 +93,6 @@ private:
     void start_precopy(Process&, bool stop_and_copy);
     void send_ahead(Process&, Result<Precopy>);
     bool precopy(Process&);
-    void stop_new_worker(Process&);
     void wait_for_turn(Process&);
     void has_left(Process&);
     void stay_here(Process&, const Reason&);

@@ -1,5 +1,4 @@
-// Who is about to leave sends what big memory he has while he still runs (loader/pages/precopy.h), and stands still for
-// the rest only.
+// Who is about to leave sends what big memory he has while he still runs (loader/pages/precopy.h), and stands still for the rest only.
 #include <fcntl.h>
 #include <linux/userfaultfd.h>
 #include <sys/mman.h>
@@ -19,8 +18,7 @@
 
 namespace omx {
 
-// The journey of which the node speaks, if that hasn't been called off. Else rooms that it has, which may be full by
-// now, go.
+// The journey of which the node speaks, if that hasn't been called off. Else rooms that it has, which may be full by now, go.
 Departure* OutgoingMigration::awaits_rooms(HomePid pid, bool node_has_some) {
     auto p = table_.process(pid);
     if (old_copies_.has_old_copy(pid)) return nullptr;
@@ -28,8 +26,7 @@ Departure* OutgoingMigration::awaits_rooms(HomePid pid, bool node_has_some) {
         bool awaits_answer = !d->expected_there || d->precopy == Departure::Precopying::waits_for_pages;
         return d->state.phase() == MigrationPhase::setup || awaits_answer ? d : nullptr;
     }
-    if (node_has_some && p && p->is_in_its_own_code() && !p->state.has_outdated_guest())
-        old_copies_.end_what_is_left(*p);
+    if (node_has_some && p && p->is_in_its_own_code() && !p->state.has_outdated_guest()) old_copies_.end_what_is_left(*p);
     if (node_has_some && !p) link_.send(FrameType::kill, 0, KillFrame{pid}), old_copies_.note_old_copy(pid);
     return nullptr;
 }
@@ -41,8 +38,7 @@ void OutgoingMigration::on_held(const HeldFrame& held) {
     if (d->other.held.empty() && held.seed == d->other.seed) wait_for_turn(*table_.process(held.pid));
 }
 
-// The node has room for it. Only a thread of its own can make what watches its memory: at the next stop of the main
-// one.
+// The node has room for it. Only a thread of its own can make what watches its memory: at the next stop of the main one.
 void OutgoingMigration::start_precopy(Process& p, bool stop_and_copy) {
     p.departure->has_rooms = true;
     auto& d = *p.departure;
@@ -50,8 +46,7 @@ void OutgoingMigration::start_precopy(Process& p, bool stop_and_copy) {
     stop_and_copy |= d.company->is_new_worker && (!d.other.family || d.company->all.size() == 1);
     if (stop_and_copy && !d.other.family) return send_ahead(p, Precopy::stop_and_copy(p.pid, d.other));
     auto lead = table_.thread(HomeTid(p.pid.value));
-    if (stop_and_copy || !lead || p.stopped || lead->long_write || !lead->call.is_at_home() ||
-        TaskStatus(p.pid).has_ended()) {
+    if (stop_and_copy || !lead || p.stopped || lead->long_write || !lead->call.is_at_home() || TaskStatus(p.pid).has_ended()) {
         if (auto copy = d.other.family ? Precopy::stop_and_copy(p.pid, d.other) : fail("")) d.watch = std::move(*copy);
         return;
     }
@@ -76,14 +71,11 @@ void OutgoingMigration::watch_memory(Thread& lead, int status) {
     auto instruction = tracee::syscall_instruction_in(tid);
     if (bool by_job_control = WSTOPSIG(status) != SIGTRAP; !by_job_control && instruction) {
         wait_on_at_home(lead);
-        auto made =
-            injector_.call_in_place(tid, *instruction, SYS_userfaultfd, {O_CLOEXEC | UFFD_USER_MODE_ONLY}, status);
+        auto made = injector_.call_in_place(tid, *instruction, SYS_userfaultfd, {O_CLOEXEC | UFFD_USER_MODE_ONLY}, status);
         if (!made) return;
         if (*made >= 0) userfault = borrow_descriptor(lead, static_cast<int>(*made)).value_or(UniqueFd());
-        if (*made >= 0 &&
-            !injector_.call_in_place(tid, *instruction, SYS_close, {static_cast<uint64_t>(*made)}, status))
-            return;
-        if (lead.waits_on) lead.waits_on->sleeps = sleeps_of(tid).value_or(0);  // these stops were no waits of its own
+        if (*made >= 0 && !injector_.call_in_place(tid, *instruction, SYS_close, {static_cast<uint64_t>(*made)}, status)) return;
+        if (lead.waits_on) lead.waits_on->sleeps = sleeps_of(tid).value_or(0);     // these stops were no waits of its own
     }
     send_ahead(p, Precopy::begin(p.pid, std::move(userfault), d.other));
     stop_to_leave(p);

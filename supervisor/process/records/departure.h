@@ -11,9 +11,9 @@
 #include "loader/dump/home_capture.h"
 #include "loader/pages/precopy.h"
 #include "loader/pages/shared_parts.h"
+#include "supervisor/process/open_files/shared_files.h"
 #include "protocol/migration/migration_state.h"
 #include "supervisor/base/options/reasons.h"
-#include "supervisor/process/open_files/shared_files.h"
 #include "supervisor/process/parasite/slots.h"
 #include "supervisor/process/records/unfinished_writes.h"
 
@@ -24,10 +24,10 @@ struct Company {
     std::vector<HomePid> all;
     // A new worker must not begin its task at home, so it gets no pre-copy, and stands still until it has left.
     bool is_new_worker = false;
-    std::vector<HomePid> at_home;       // who was there when they were asked, and shares nothing with them
-    std::map<FileId, uint64_t> memory;  // what they share that has no file: how they name it on their way
-    SentMemory sent;                    // … and what of it is in the pages of one of them
-    std::optional<Others> others;       // as of the moment when all stood still; none: it hasn't come
+    std::vector<HomePid> at_home;        // who was there when they were asked, and shares nothing with them
+    std::map<FileId, uint64_t> memory;   // what they share that has no file: how they name it on their way
+    SentMemory sent;                     // … and what of it is in the pages of one of them
+    std::optional<Others> others;        // as of the moment when all stood still; none: it hasn't come
 };
 
 constexpr std::string_view kHasRing = "it has an io_uring at work";
@@ -44,26 +44,26 @@ struct Departure {
     explicit Departure(HomePid pid) : state(MigrationKind::outgoing, pid) {}
 
     MigrationState state;
-    std::shared_ptr<Company> company;  // itself included
+    std::shared_ptr<Company> company;    // itself included
     HomeCapture capture;
-    std::vector<PageRange> all_own;  // As capture.own, before what need not be sent was left out.
+    std::vector<PageRange> all_own;      // As capture.own, before what need not be sent was left out.
     UnfinishedWrites writes;
-    bool expected_there = false;  // the node has what it maps
-    OtherSide other;              // … and room for what goes while it runs: see precopy.cc
+    bool expected_there = false;         // the node has what it maps
+    OtherSide other;                     // … and room for what goes while it runs: see precopy.cc
     bool has_rooms = false;
     enum class Precopying { no, starts, goes_on, waits_for_pages } precopy = Precopying::no;
     std::optional<Precopy> watch;
-    std::vector<AddressRange> in_place;        // what needn't go any more
-    std::vector<HomePid> neighbours;           // who had its memory or its descriptors, too, when it was asked to leave
-    std::optional<Reason> given_up;            // why it stays, as soon as its main thread can be asked to go back
-    Errands errands;                           // of the main thread
-    std::vector<uint64_t> files;               // that were named for it
+    std::vector<AddressRange> in_place;  // what needn't go any more
+    std::vector<HomePid> neighbours;     // who had its memory or its descriptors, too, when it was asked to leave
+    std::optional<Reason> given_up;      // why it stays, as soon as its main thread can be asked to go back
+    Errands errands;                     // of the main thread
+    std::vector<uint64_t> files;         // that were named for it
     std::vector<SharedFiles::Awaited> shared;  // that the node will have as well, as capture.common
-    std::vector<PendingSignal> signals;        // that came meanwhile
+    std::vector<PendingSignal> signals;  // that came meanwhile
     std::optional<PageSource> pages;
     std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();
-    int64_t monotonic = 0;  // what its clock showed when all stood still
-    uint64_t bytes = 0;     // of its memory that have gone
+    int64_t monotonic = 0;               // what its clock showed when all stood still
+    uint64_t bytes = 0;                  // of its memory that have gone
 
     ThreadState* state_of(HomeTid tid) {
         for (auto& t : capture.image.threads)
