@@ -122,7 +122,7 @@ void OutgoingMigration::have_expected(Process& p) {
     link_.send(FrameType::expect, 0, expect);
     // It would take home's memory while the node fetches its files.
     bool stops_now = p.departure->company->is_new_worker && p.departure->company->all.size() == 1;
-    bool can_stop = stops_now && table_.thread(HomeTid(p.pid.value)) && !TaskStatus(p.pid).has_ended();
+    bool can_stop = stops_now && !others_stand && table_.thread(HomeTid(p.pid.value)) && !TaskStatus(p.pid).has_ended();
     if (can_stop && may_interrupt_calls(p.pid)) come_to_rest(p);
 }
 

@@ -84,7 +84,7 @@ void MpiPrograms::tell_if_ranks_stay_home(const DeputyProcess& p) {
 }
 
 void MpiPrograms::preload_library(const DeputyProcess& p) {
-    if (!mpich_programs_.includes(p.pid) || p.steering.denies_paths) return;
+    if (!is_plain_mpich_.of(p.pid) || p.steering.denies_paths) return;
     change_stack(p.pid, [&](InitialStack& stack) {
         const bool needs_it = is_alone(stack) && !stack.variable("LD_TRACE_LOADED_OBJECTS");
         auto path = needs_it && may_get_glibc_library(p.pid) ? library_.path_for(p.pid) : std::nullopt;

@@ -5,6 +5,7 @@
 #include "loader/blobs.h"
 #include "loader/mpi/ucx_over_tcp.h"
 #include "supervisor/process/records/deputies.h"
+#include "supervisor/process/records/program_fact.h"
 #include "supervisor/programs/mpi/mpi_symbols.h"
 #include "supervisor/programs/wide/library_file.h"
 
@@ -36,7 +37,7 @@ private:
 
     HomePid last_launcher_;  // Whose ranks have been looked at.
     std::map<HomePid, std::weak_ptr<MpiLaunch>> launches_;
-    PlainMpichPrograms mpich_programs_;
+    ProgramFact<bool, &ServedProgram::is_plain_mpich, is_plain_mpich_program> is_plain_mpich_;
     LibraryFile library_{OMX_UCX_LIBRARY_NAME, ucx_library()};
 };
 

@@ -1,17 +1,11 @@
 #include "supervisor/programs/mpi/mpi_symbols.h"
 
-#include <fcntl.h>
-#include <fmt/core.h>
-#include <sys/stat.h>
-
 #include <algorithm>
+#include <array>
 #include <cstring>
 #include <ranges>
 
 #include "loader/os/dynamic_names.h"
-#include "loader/os/mount_kinds.h"
-#include "protocol/base/unique_fd.h"
-#include "supervisor/process/records/served_programs.h"
 
 namespace omx {
 namespace {
@@ -55,18 +49,6 @@ bool is_plain_mpich_program(int executable) {
     return has_name_with(executable, {"libmpi"}) &&
            has_name_with(executable, {"libmpich", "libmpi.so.12", "libmpifort.so.12"}) &&
            !needs_own_transport(executable);
-}
-
-bool PlainMpichPrograms::includes(HomePid pid) {
-    constexpr size_t kRemembered = 4096;
-    if (auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt) return served->is_plain_mpich;
-    const auto path = fmt::format("/proc/{}/exe", pid.value);
-    struct stat file{};
-    if (stat(path.c_str(), &file) < 0) return false;
-    if (known_.size() >= kRemembered) known_.clear();
-    auto [entry, is_new] = known_.try_emplace({file.st_dev, file.st_ino, file.st_ctim.tv_sec, file.st_ctim.tv_nsec});
-    if (is_new) entry->second = is_plain_mpich_program(UniqueFd(open(path.c_str(), O_RDONLY | O_CLOEXEC)).get());
-    return entry->second;
 }
 
 }  // namespace omx

@@ -1,8 +1,5 @@
 // Tells from a program's dynamic symbols how it uses MPI.
 #pragma once
-#include <map>
-
-#include "protocol/base/types.h"
 
 namespace omx {
 
@@ -12,14 +9,5 @@ bool needs_own_transport(int executable);
 bool makes_all_mpi_calls_itself(int executable);
 // Whether it is linked with MPICH, and any transport will do.
 bool is_plain_mpich_program(int executable);
-
-// Remembers the last answer for each file, since it is asked at every exec.
-class PlainMpichPrograms {
-public:
-    bool includes(HomePid);
-
-private:
-    std::map<std::tuple<uint64_t, uint64_t, int64_t, int64_t>, bool> known_;  // By device, inode and ctime.
-};
 
 }  // namespace omx

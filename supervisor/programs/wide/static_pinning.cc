@@ -1,6 +1,5 @@
 #include "supervisor/programs/wide/static_pinning.h"
 
-#include <fcntl.h>
 #include <sched.h>
 
 #include <algorithm>
@@ -8,12 +7,9 @@
 #include "loader/image/image_check.h"
 #include "loader/os/address_gaps.h"
 #include "loader/os/cpu_usage.h"
-#include "loader/os/mount_kinds.h"
 #include "loader/procfs/proc_files.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
-#include "supervisor/process/records/served_programs.h"
 #include "supervisor/process/tripwires/prologue.h"
-#include "supervisor/programs/wide/exec_additions.h"
 
 extern "C" const std::byte omx_pinning_start[], omx_pinning_end[];
 
@@ -54,21 +50,9 @@ std::string replaceable_setup_at(TraceeMemory& memory, uint64_t address) {
 
 }  // namespace
 
-FileOffsets StaticPinning::calls_of(HomePid pid) {
-    constexpr size_t kRemembered = 4096;
-    if (auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt) return served->pinning_calls;
-    const UniqueFd executable(open(fmt::format("/proc/{}/exe", pid.value).c_str(), O_RDONLY | O_CLOEXEC));
-    struct stat file{};
-    if (!executable || fstat(executable.get(), &file) != 0) return {};
-    if (known_.size() >= kRemembered) known_.clear();
-    auto [entry, is_new] = known_.try_emplace({file.st_dev, file.st_ino, file.st_ctim.tv_sec, file.st_ctim.tv_nsec});
-    if (is_new) entry->second = pinning_calls_in(executable.get());
-    return entry->second;
-}
-
-void StaticPinning::allow(HomePid pid, unsigned cpus, ExecAdditions& additions) {
+void allow_static_pinning(HomePid pid, const FileOffsets& offsets, unsigned cpus, ExecAdditions& additions) {
     constexpr uint16_t kLoadRcx = 0xb948, kCallBytes = 2;
-    const auto calls = code_addresses_of(pid, calls_of(pid));
+    const auto calls = code_addresses_of(pid, offsets);
     const auto page = calls.empty() ? std::nullopt : free_page_near(pid, calls.front());
     cpu_set_t own;
     if (!page || sched_getaffinity(pid.value, sizeof own, &own) != 0 || CPU_COUNT(&own) == 0) return;

@@ -1,12 +1,10 @@
 #include "supervisor/programs/wide/wide_programs.h"
 
 #include <elf.h>
-#include <fcntl.h>
 #include <sched.h>
 
 #include <algorithm>
 
-#include "loader/os/mount_kinds.h"
 #include "loader/os/scheduling.h"
 #include "loader/os/task_status.h"
 #include "loader/wide/wide.h"
@@ -23,12 +21,6 @@ namespace {
 unsigned cpu_count_of(HomeTid tid) {
     auto scheduling = scheduling_of(tid);
     return scheduling ? static_cast<unsigned>(scheduling->cpus.size()) : 0;
-}
-
-bool may_pin(HomePid pid) {
-    if (auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt) return served->sets_affinity;
-    UniqueFd executable(open(fmt::format("/proc/{}/exe", pid.value).c_str(), O_RDONLY | O_CLOEXEC));
-    return sets_affinity(executable.get());
 }
 
 // R pins in a package, and OpenMP's library does if it is given the CPUs' numbers.
@@ -99,14 +91,15 @@ void WidePrograms::widen(DeputyProcess& p, const Needs& needs, InitialStack& sta
     if (!only_reports_count(query)) cpus = std::min(cpus, usable_within_descriptor_limit(p.pid));
 
     const bool has_added_cpus = most_cpus > cpu_count_of(HomeTid());
-    if (has_added_cpus && !stack.auxiliary(AT_BASE)) static_pinning_.allow(p.pid, most_cpus, additions);
+    if (has_added_cpus && !stack.auxiliary(AT_BASE))
+        allow_static_pinning(p.pid, pinning_calls_.of(p.pid), most_cpus, additions);
     if (additions.stop() == JobPolicy::AfterExec::gone) return;
 
     Widening widening(p.pid, stack, p.steering.denies_paths ? nullptr : &library_, additions, most_cpus);
     if (sizes_pool && cpus > own) return widening.answer(query, cpus);
     // Another program may have counted for it. An interpreter may have its call in a library.
-    const bool pins =
-        query == CpuQuery::c_library || query == CpuQuery::pytest || may_pin_in_library(p.pid, stack) || may_pin(p.pid);
+    const bool pins = query == CpuQuery::c_library || query == CpuQuery::pytest || may_pin_in_library(p.pid, stack) ||
+                      sets_affinity_.of(p.pid);
     if (pins && has_added_cpus) widening.preload(OMX_WIDE_NO_CODE, most_cpus);
 }
 

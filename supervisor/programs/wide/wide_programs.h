@@ -3,6 +3,8 @@
 #pragma once
 #include "loader/blobs.h"
 #include "protocol/cluster/daemon_messages.h"
+#include "supervisor/process/records/new_program.h"
+#include "supervisor/process/records/program_fact.h"
 #include "supervisor/programs/policy/job_policy.h"
 #include "supervisor/programs/wide/library_file.h"
 #include "supervisor/programs/wide/static_pinning.h"
@@ -10,7 +12,6 @@
 namespace omx {
 
 class InitialStack;
-class ExecAdditions;
 class SupervisorGroup;
 
 class WidePrograms {
@@ -36,7 +37,8 @@ private:
     JobPolicy& policy_;
 
     LibraryFile library_{"wide-", wide_library()};
-    StaticPinning static_pinning_;
+    ProgramFact<bool, &ServedProgram::sets_affinity, sets_affinity> sets_affinity_;
+    ProgramFact<FileOffsets, &ServedProgram::pinning_calls, pinning_calls_in> pinning_calls_;
     std::vector<NodeRow> nodes_;
     double next_listing_ = 0;
 };
