@@ -102,6 +102,12 @@ def count_tripwires(play, name):
 
 
 @event
+def count_placed(play, name):
+    rows = rows_of(play)
+    play.reached["event: placed fork"] += any(rows[actor]["place"] != "home" for actor in chosen(play, [name]))
+
+
+@event
 def count_bases(play, node):
     below = processes.descendants(play.testbed.site.nodes[node].daemon.pid)
     play.reached["event: base of a family"] += any(processes.name_of(pid) == "stub" for pid in below)

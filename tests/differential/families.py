@@ -2,6 +2,7 @@
 from .jobs import CHILDREN, FIRST, NODES, do, step
 
 TABLES = range(3)
+ADDED_WORKERS = 6
 SUMS = [f"table-sum {table}" for table in TABLES]
 
 
@@ -32,3 +33,13 @@ def family_steps(chance, recover):
         steps += [changes(name), *chance.choice(ways), *[do(name, *SUMS)] * chance.randrange(2)]
     ends = [f"table-size {table} {pages}" for pages in (4000, 0) for table in TABLES]
     return steps + [do(name, *SUMS, *ends) for name in members]
+
+
+def added_workers(chance):
+    """A job of its own. Under --wide, the forks beyond home's CPUs leave before they have run."""
+    names = [f"W{number}" for number in range(ADDED_WORKERS)]
+    steps = [do(FIRST, "table-size 0 3000", "table-write 0 0 2900 7")]
+    for name in names:
+        steps += [step(f"fork {name}"), step(f"count-placed {name}"), do(FIRST, change(chance))]
+    steps += [do(name, change(chance), *SUMS) for name in names]
+    return steps + [step("restart")]

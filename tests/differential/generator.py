@@ -6,7 +6,7 @@ from .ancestors import changing_ancestors
 from .big_inputs import big_input
 from .busy_polls import busy_polls
 from .changed_inputs import changed_input
-from .families import family_steps
+from .families import added_workers, family_steps
 from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
 from .operations import Operations
 from .phases import Phase
@@ -46,6 +46,7 @@ class Generator:
         self.reading = random.Random(f"big input {seed}") if seed % 12 == 0 or seed % 13 == 5 else None
         self.starting = random.Random(f"short task {seed}") if seed % 5 in (0, 2) else None
         self.forking = random.Random(f"family {seed}") if seed % 11 in (2, 5, 8) else None
+        self.widening = random.Random(f"added workers {seed}")
         self.prelude = changing_ancestors(random.Random(f"ancestors {seed}")) if self.user != "root" else []
         if victim := {2: "source", 4: "destination"}.get(seed % 15):
             self.prelude[:0] = slow_transfers(random.Random(f"transfers {seed}"), victim)
@@ -71,6 +72,8 @@ class Generator:
                     "stats": self.pick(["yes"] * 7 + ["no"]), "files": self.pick(["new", "old", "mixed"]),
                     "age": str(self.pick([0, 0.03, 0.03, aged]))}
         settings["queue"] = "yes" if settings["files"] == "mixed" else "no"
+        if settings["queue"] == "yes":
+            self.prelude[:0] = added_workers(self.widening)
         settings["container"] = self.container or "none"
         scenes = [getattr(self, name) for name in sorted(dir(self)) if name.startswith("scene_")]
         scenes = self.chance.sample(scenes, len(scenes) // 2) + [self.scene_lines, self.scene_move] * 2

@@ -1,7 +1,9 @@
 """Counts the shortcuts of omxsup that jobs have reached. A comparison says nothing about one that was never taken."""
 import collections
 import json
+import os
 
+from .families import ADDED_WORKERS
 from .jobs import name_of
 
 # The actors use some calls for one purpose only, so that --stats tells the paths apart.
@@ -75,6 +77,7 @@ def report(counts_of_jobs, skipped_places, places):
     """Prints the counts, and returns the paths that were never reached."""
     reached = sum(counts_of_jobs, collections.Counter())
     wanted = [*REQUIRED, *[FROZEN_SERVER] * ("fuse" not in skipped_places),
+              *["event: placed fork"] * (len(os.sched_getaffinity(0)) < ADDED_WORKERS),
               *[ONWARD_RECOVERY] * (not reached[NO_CGROUP]),
               *(f"place: {name}" for name in places if name not in skipped_places)]
     for name in [*wanted, *sorted(reached.keys() - wanted)]:
