@@ -33,7 +33,7 @@ def added_options(local: "Any", given: "Dict[str, Any]", home_cpus: int) -> "Dic
         workers_at_home = max(1, home_cpus // threads)
         workers = max(workers_at_home, min(cpus // threads, workers_within_descriptor_limit()))
         options = {"n_workers": workers, "threads_per_worker": threads}
-    elif processes and workers in (cpus - 1, cpus) and workers > home_cpus:
+    elif processes and workers and workers in (cpus - 1, cpus) and workers > home_cpus:
         # There is a worker for each CPU that the job has counted.
         workers_at_home = home_cpus
     else:

@@ -34,7 +34,7 @@ static bool find_mapping(const void* address, struct mapping* mapping) {
     const long maps = omx_call2(SYS_open, (uint64_t)"/proc/self/maps", O_RDONLY | O_CLOEXEC);
     if (omx_failed(maps)) return false;
     bool is_found = false;
-    char text[1024];
+    char text[1024] = {0};
     for (long bytes = 1; bytes > 0 && !is_found;) {
         bytes = omx_call3(SYS_read, (uint64_t)maps, (uint64_t)text, sizeof text);
         for (long i = 0; i < bytes && !is_found; i++) {
