@@ -84,15 +84,16 @@ UniqueFd open_common_file(const ProcDir& process, const MapsEntry& e, int access
 }
 
 std::optional<HomePid> Others::who_maps(const MapsEntry& e) {
-    if (!mapped_) {
-        mapped_.emplace();
-        for (auto pid : all_processes())
-            if (std::ranges::find(these_, pid) == these_.end())
-                for (auto& other : maps_of(pid))
-                    if (other.inode != 0) mapped_->emplace(other.id(), pid);
+    if (!unread_) {
+        unread_ = all_processes();
+        std::ranges::reverse(*unread_);
     }
-    auto it = mapped_->find(e.id());
-    return it == mapped_->end() ? std::nullopt : std::optional(it->second);
+    for (; !mapped_.contains(e.id()) && !unread_->empty(); unread_->pop_back())
+        if (auto pid = unread_->back(); std::ranges::find(these_, pid) == these_.end())
+            for (auto& other : maps_of(pid))
+                if (other.inode != 0) mapped_.emplace(other.id(), pid);
+    auto it = mapped_.find(e.id());
+    return it == mapped_.end() ? std::nullopt : std::optional(it->second);
 }
 
 bool Others::have_no_part_in(const MapsEntry& e, const ProcDir& process, int file) {

@@ -12,7 +12,7 @@ namespace omx {
 // The very file that is mapped there, opened once more with these rights. Invalid: it can't be.
 UniqueFd open_common_file(const ProcDir&, const MapsEntry&, int access, const FoundFile* = nullptr);
 
-// What all others have mapped but some processes that stand still, and what anybody has open. As of the first question, since
+// What all others have mapped but some processes that stand still, and what anybody has open. Each process is read at most once, since
 // to look at every process of a machine takes some milliseconds.
 class Others {
 public:
@@ -29,7 +29,8 @@ public:
 
 private:
     std::vector<HomePid> these_;
-    std::optional<std::map<FileId, HomePid>> mapped_;
+    std::optional<std::vector<HomePid>> unread_;
+    std::map<FileId, HomePid> mapped_;
     std::optional<std::set<FileId>> open_;
     std::map<MappedFileId, std::string> obstacles_;
 };

@@ -166,6 +166,7 @@ private:
         if (e.path.starts_with("/SYSV")) return stays(e, "is System V shared memory");
         bool read_only = e.traits & trait::never_written;
         if (files_.is_served(e)) return add_served(e, g);
+        if (!read_only && becomes_remote(e)) return add_remote(g);  // To find its file would take a search.
         int access = read_only ? O_RDONLY : O_RDWR;
         auto file = files_.originals().behind(e, access);
         if (!file) file = open_common_file(process_, e, access, files_.found(e));

@@ -137,7 +137,8 @@ void Balancer::note_placed(const TaskQueue::Decision& decision, NodeId node, dou
     bool is_for_speed = std::isfinite(decision.plan.assessment.gain_s);
     std::string why(is_for_speed ? describe(MoveReason::placed) : "it has just started, and home has no memory for it");
     record->arrive(node, decision.verdict.node, MoveReason::placed, 0, now);
-    record->account = StayAccount::of_new_program(task.run.cpu_s);
+    record->account =
+        task.is_wide && !task.is_known ? StayAccount::of_added_worker() : StayAccount::of_new_program(task.run.cpu_s);
     record->last_decision = {name, why, is_for_speed ? decision.plan.assessment.gain_s : 0, task.cost_s};
     record->decided = now;
     has_away_ = true;

@@ -50,7 +50,7 @@ void follow_stay(ProcessRecord& record, const ProcessReport& report, double now)
     if (report.node.empty()) return record.account = {}, void(record.service = {});
     // A guest's child or next program begins on its node.
     if (report.program != record.report.program) {
-        record.account = StayAccount::of_new_program(0);
+        record.account = record.account.for_next_program();
         record.resident_until = std::max(record.resident_until, now + kStartUpS);
     } else if (report.measured) {
         record.account.note_usage(usage, report.threads,
@@ -146,6 +146,10 @@ void ProcessHistory::note_details(ClientId client, const ReportDetails& details)
     for (const auto& detail : details.processes) {
         auto* record = find(detail.pid);
         if (!record || record->client != client) continue;
+        // A wrapper's child goes on with its start-up.
+        const bool is_new_child = !record->detail.task && detail.task != detail.pid && record->is_away();
+        if (const auto* task = is_new_child ? find(detail.task) : nullptr)
+            record->account = task->account.for_next_program();
         record->detail = detail;
         record->account.note_detail(detail);
     }

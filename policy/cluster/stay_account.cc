@@ -8,6 +8,8 @@ constexpr float kGainFadesS = 1.5F;
 constexpr float kTrapS = 15e-6F, kTrapInGuestS = 5e-6F;
 // CPU time comes in ticks, and a node's own users show in its load only after two seconds.
 constexpr float kStarvationGraceS = 4;
+// Any one of these uses up a free start-up.
+constexpr float kStartUpCpuS = 2, kStartUpCalls = 20000, kStartUpBytes = 256e6F;
 
 }  // namespace
 
@@ -15,6 +17,18 @@ StayAccount StayAccount::of_new_program(float expected_s) {
     constexpr float kLeastS = 0.15F, kMostS = 2, kShare = 0.1F;
     StayAccount account;
     account.balance_s_ = std::clamp(kShare * expected_s, kLeastS, kMostS);
+    return account;
+}
+
+StayAccount StayAccount::of_added_worker() {
+    auto account = of_new_program(0);
+    account.free_start_up_ = 1;
+    return account;
+}
+
+StayAccount StayAccount::for_next_program() const {
+    auto account = of_new_program(0);
+    account.free_start_up_ = free_start_up_;
     return account;
 }
 
@@ -58,6 +72,9 @@ void StayAccount::settle(const Site& home, const Site& node) {
     float gained_s = std::max(0.0F, useful_s * node.speed - computing_s * share_at_home);
     float lost_s =
         waiting_s * share_at_home + service_s(open.calls + open.childrens_calls, open.bytes) * (1 - share_at_home);
+    free_start_up_ -=
+        useful_s / kStartUpCpuS + (open.calls + open.childrens_calls) / kStartUpCalls + open.bytes / kStartUpBytes;
+    if (free_start_up_ > 0 && !is_starved()) lost_s = 0;
     if (balance_s_ > 0) balance_s_ *= std::exp(-open.seconds / kGainFadesS);
     balance_s_ += gained_s - lost_s;
     total_s_ += gained_s - lost_s;

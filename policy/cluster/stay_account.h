@@ -9,6 +9,9 @@ class StayAccount {
 public:
     // A new program begins with credit, because the calls of its start-up say nothing about the rest of its run.
     static StayAccount of_new_program(float expected_s);
+    // Nothing is known of its size, so it must not come home for its start-up and then grow there.
+    static StayAccount of_added_worker();
+    [[nodiscard]] StayAccount for_next_program() const;
 
     // The figures of one report, not smoothed.
     void note_usage(const ProcessUsage&, uint32_t threads, float seconds);
@@ -32,6 +35,7 @@ private:
     };
     Amounts open_;
     float balance_s_ = 0, total_s_ = 0, starved_s_ = 0, last_interval_s_ = 0;
+    float free_start_up_ = 0;  // The share of it that is left.
 };
 
 }  // namespace omx

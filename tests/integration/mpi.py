@@ -98,6 +98,12 @@ def case_programs_of_mpich_leave_home(ctx):
     with mpi_in_big_cluster(ctx, "mpich") as mpi:
         mpi.check("./ranks", 1, "apart", LD_PRELOAD="libm.so.6")
         mpi.check("mpirun -np 1 ./ranks", 1, "apart")
+        # A rank that another has spawned is alone only in its own world.
+        prints_preload = ["run", "env", "PMI_SIZE=1", "LD_DEBUG=files", "LD_PRELOAD=", "./ranks"]
+        (mpi.work / "stop").touch()
+        mpi.script.call(*prints_preload, err="ucx-over-tcp")
+        _, loaded = mpi.script.call(*prints_preload, env={"PMI_SPAWNED": "1"})
+        ctx.expect("ucx-over-tcp" not in loaded, "a spawned rank has lost its shared memory")
         mpi.check("./ranks", 1, "shares", UCX_TLS="self,sm")
         mpi.check("mpirun -np 1 sh -c 'mpirun -np 2 ./ranks'", 2, "shares")
 

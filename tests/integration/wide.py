@@ -1,4 +1,5 @@
 """What programs see of the cluster's CPUs, with --wide and without it."""
+import contextlib
 import functools
 import json
 import os
@@ -6,10 +7,12 @@ import pathlib
 import resource
 import shlex
 import shutil
+import signal
 import subprocess
 
 from big_cluster import CPUS, big_cluster
 from context import wait_until
+from harness import processes
 from interface import Script
 from policy_rules import rule
 from served_home import ServedHome
@@ -37,6 +40,22 @@ UNDER_FILTER = """import ctypes, os, struct, sys
 libc, allow = ctypes.CDLL(None), ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0x7fff0000))
 assert libc.prctl(38, 1, 0, 0, 0) == 0 and libc.prctl(22, 2, struct.pack("HP", 1, ctypes.addressof(allow))) == 0
 os.execv(sys.argv[1], sys.argv[1:])"""
+SHORT_FORKS = f"""import multiprocessing, os
+with multiprocessing.get_context("fork").Pool({OWN}):
+    for _ in range(50):
+        os.waitpid(os.fork() or os._exit(0), 0)"""
+# The forks wait for each other. The first ones open the link, and the second ones find its other end stopped.
+TWO_POOLS = f"""import os
+for word in "linked", "done":
+    reader, writer = os.pipe()
+    for _ in range({OWN + 3}):
+        if not os.fork():
+            os.close(writer)
+            os._exit(len(os.read(reader, 1)))
+    os.close(writer)
+    assert not any(os.wait()[1] for _ in range({OWN + 3}))
+    print(word, flush=True)
+    os.read(0, 1)"""
 # The callback of dl_iterate_phdr runs under the loader's lock, and waits for the thread that counts.
 COUNTS_WHILE_LOADER_IS_LOCKED = """import ctypes, os, threading
 @ctypes.CFUNCTYPE(ctypes.c_int)
@@ -55,6 +74,12 @@ def answer(script, command, *options):
 def prints(script, command, wanted, *options):
     seen = answer(script, command, *options).split()
     script.expect(seen == [str(word) for word in wanted], f"{command} with {options}: {seen}, not {wanted}")
+
+
+def signal_all(pids, number):
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
 
 
 def in_big_cluster(case):
@@ -132,6 +157,30 @@ def case_wide_begins_the_added_workers_of_a_pool_on_the_node(ctx, script):
         wait_until(ctx, lambda: sum(script.row_of(pid)["place"] == "home" for pid in pids) <= OWN,
                    f"after a {method} too many workers are at home")
         script.ends(job, 0, given=b"")
+
+
+@in_big_cluster
+def case_wide_keeps_short_forks_beside_a_pool_at_home(ctx, script):
+    prints(script, f"/usr/bin/python3 -c '{SHORT_FORKS}'", [], "--wide")
+    moves = ctx.stage.nodes["alpha"].log().count("it has just started")
+    ctx.expect(moves < 10, f"{moves} of 50 short forks have been placed")
+
+
+@in_big_cluster
+def case_a_placed_fork_begins_at_home_if_its_node_does_not_answer(ctx, script):
+    job = script.start("run", "--wide", "/usr/bin/python3", "-c", TWO_POOLS)
+    script.says(job, "linked")
+    daemon = ctx.stage.nodes["beta"].pid
+    sessions = list(processes.descendants(daemon))
+    signal_all(sessions, signal.SIGSTOP)
+    try:
+        job.stdin.write(b"\n")
+        job.stdin.flush()
+        script.says(job, "done")
+    finally:
+        signal_all(sessions, signal.SIGCONT)
+    script.ends(job, 0, given=b"")
+    ctx.expect("it has just started" in ctx.stage.nodes["alpha"].log(), "no fork has been placed")
 
 
 @in_big_cluster

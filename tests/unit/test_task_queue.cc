@@ -80,6 +80,14 @@ float balance_after(StayAccount& account, int reports, ProcessUsage usage, Proce
 
 }  // namespace
 
+TEST_CASE("the start-up of an added worker is free, also after an exec, but its later calls count") {
+    const ProcessUsage calling{.demand = 0.1F, .cpu = 0.1F, .calls = 8000};
+    auto usual = StayAccount::of_new_program(0), added = StayAccount::of_added_worker().for_next_program();
+    CHECK(balance_after(usual, 4, calling) < 0);
+    CHECK(balance_after(added, 4, calling) > 0);
+    CHECK(balance_after(added, 8, calling) < 0);
+}
+
 TEST_CASE_FIXTURE(QueueBench, "tasks go to few nodes, and only to the free CPUs of a node that its users need") {
     add_node("small", {.cpus = 2});
     add_node("big", {.cpus = 6});

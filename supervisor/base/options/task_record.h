@@ -15,12 +15,14 @@ struct TaskRecord {
     bool is_parallel = false;  // It has had several children at once.
     bool has_ended_children = false;
     uint32_t children = 0;
+    // A row is the forks of one parent since the last exec or end among its children.
+    uint32_t row_length = 0, place_in_row = 0;
     double began = 0;
     std::optional<float> demand;  // Its runnable threads, once they have been measured.
     float cpu_before_s = 0;       // Of its earlier programs and their descendants.
     ProgramRun descendants;       // Those that have ended.
-    OMX_FIELDS(key, parent, enclosing, is_queued, is_fork, has_forked, is_parallel, has_ended_children, children, began,
-               demand, cpu_before_s, descendants)
+    OMX_FIELDS(key, parent, enclosing, is_queued, is_fork, has_forked, is_parallel, has_ended_children, children,
+               row_length, place_in_row, began, demand, cpu_before_s, descendants)
 };
 
 struct TaskEnded {

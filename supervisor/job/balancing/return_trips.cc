@@ -97,7 +97,7 @@ void ReturnTrips::send_if_due(Process& p) {
     const bool is_idle = is_urgent && trip.attempts < kIdleAttempts && TaskStatus(p.pid).state() == 'S';
     if (!is_idle && worked_s < std::ldexp(is_urgent ? kOpeningS : migration_cost_s(p.pid), trip.attempts)) return;
     bool is_suited = maps_named_semaphore(p.pid) && check_limits(p.pid, setup_.node_limits);
-    auto group = is_suited ? outgoing_.who_leaves_with(p.pid) : std::vector{p.pid};
+    auto group = is_suited ? outgoing_.who_leaves_with(p.pid, is_urgent) : std::vector{p.pid};
     for (auto pid : group)
         if (auto member = trips_.find(pid); member != trips_.end())
             member->second = {.cpu_before_s = cpu_seconds_at_home(pid), .attempts = member->second.attempts + 1};

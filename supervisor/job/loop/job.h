@@ -149,7 +149,10 @@ private:
     NodeSession session_{setup_, loop_, link_, spinner_, table_, report_,
         {.end_job = [this](auto& line, auto& line_of_each) { delegations_.clear(), termination_.end_job(line, line_of_each); },
          .hear_link = std::bind_front(&Job::hear_link, this),
-         .on_silence = std::bind_front(&Termination::on_silence, &termination_),
+         .on_silence = [this] {
+             outgoing_.on_silence();
+             termination_.on_silence();
+         },
          .on_load = std::bind_front(&GroupRole::on_node_load, &role_),
          .can_recover = std::bind_front(&Protections::covers_all, &protections_)}};
     OldCopies old_copies_{link_, session_};

@@ -29,6 +29,10 @@ bool is_outdated(const TaskRequest& request, const ProgramRun& run, bool is_gues
     return run.memory_bytes > 1.25F * bytes || (run.memory_bytes < bytes / 2 && !request.is_stated);
 }
 
+bool may_be_forked_worker(const DeputyProcess& p, const TaskRecord& task) {
+    return task.is_fork && p.steering.is_wide && !is_system_tool(p.program);
+}
+
 }  // namespace
 
 void Dispatcher::join(MigrationRegistry& registry) {
@@ -180,13 +184,13 @@ bool Dispatcher::is_rank(HomePid pid) const {
     return parent && starts_ranks(parent->program);
 }
 
-// A pool of a wide job may have had short tasks before, but that says nothing about its next workers.
+// Short forks before a pool say nothing about its workers. Those are forked in a row, while the former one lives.
 std::optional<ProgramRun> Dispatcher::forecast_for(const Process& p, const TaskRecord& task) {
     constexpr float kLeastOfRankS = 1;
     auto forecast = forecasts_.of(task);
     if (forecast && forecast->cpu_s >= ProgramHistory::kMinCpuS) return forecast;
     if (is_rank(p.pid)) return ProgramRun{.cpu_s = kLeastOfRankS};
-    return task.is_fork && p.steering.is_wide && !is_system_tool(p.program) ? std::nullopt : forecast;
+    return may_be_forked_worker(p, task) && task.place_in_row > 1 ? std::nullopt : forecast;
 }
 
 std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
@@ -197,16 +201,17 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
     auto forecast = forecast_for(p, *task);
     auto run = forecast.value_or(ProgramRun());
     bool is_short = forecast && run.cpu_s < ProgramHistory::kMinCpuS;
-    if (task->is_fork && (is_short || (!forecast && !p.steering.is_wide && !setup_.task_memory_bytes) ||
-                          have_one(KCMP_VM, task->parent, p.pid)))
-        return std::nullopt;
+    // The first of a row begins at once, but the queue has to count it.
+    const bool is_counted = may_be_forked_worker(p, *task);
+    bool may_skip = is_short ? !is_counted : !forecast && !p.steering.is_wide && !setup_.task_memory_bytes;
+    if (task->is_fork && (may_skip || have_one(KCMP_VM, task->parent, p.pid))) return std::nullopt;
     auto rules = policy_.for_balancer(p);
     float stated = rules.expected_bytes;
     bool has_jobs_need = stated == 0 && setup_.task_memory_bytes;
     auto pipes = has_jobs_need && !task->is_fork ? pipes_of(p.pid) : StagePipes();
-    bool is_small = stated == 0 && is_short && run.memory_bytes < kLargeBytes;
+    bool is_small = is_short && (task->is_fork || (stated == 0 && run.memory_bytes < kLargeBytes));
     // A small filter does not wait, but the queue has to know which stages it connects.
-    if (is_small && !(pipes.input && pipes.output)) return std::nullopt;
+    if (is_small && !is_counted && !(pipes.input && pipes.output)) return std::nullopt;
     if (has_jobs_need && !is_small) stated = static_cast<float>(setup_.task_memory_bytes);
     // The forks of a tool mostly execute a program.
     if (task->is_fork && !forecast && is_system_tool(p.program)) stated = 0;
@@ -224,7 +229,7 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
                        .usual_bytes = std::clamp(forecasts_.usual_bytes(*task), stated, run.memory_bytes),
                        .shared_bytes = task->is_fork ? anonymous_bytes(p.pid) : 0,
                        .cost_s = task->is_fork ? migration_cost_s(p.pid) : kExecCostS,
-                       .is_known = forecast && !forecasts_.is_guess(*task),
+                       .is_known = forecast && forecasts_.of(*task) && !forecasts_.is_guess(*task),
                        .is_stated = stated > 0,
                        .is_wide = p.steering.is_wide,
                        .has_begun = is_small,
@@ -276,7 +281,7 @@ bool Dispatcher::enqueue(Process& p) {
         if (kinds_.size() >= ProgramHistory::kMaxPrograms) kinds_.clear();
         bool is_first = kinds_.insert(request->kind).second;
         const auto* parent = tasks_.find(task.parent);
-        bool is_in_burst = !is_first && (!task.is_fork || (parent && (parent->is_parallel || parent->children > 1)));
+        bool is_in_burst = !is_first && (!task.is_fork || task.place_in_row > 1 || (parent && parent->is_parallel));
         bool is_meant = request->is_stated &&
                         (request->rules.expected_bytes > 0 || p.pid == setup_.command || !is_system_tool(p.program));
         request->has_begun = !is_meant && !(is_in_burst && (request->is_wide || request->is_stated));

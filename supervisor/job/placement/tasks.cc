@@ -43,7 +43,12 @@ void Tasks::on_fork(HomePid parent, HomePid child, double now) {
     maker.has_forked = true;
     maker.is_parallel |= ++maker.children >= kParallelChildren;
     auto key = maker.key.starts_with(kForkPrefix) ? maker.key : std::string(kForkPrefix) + maker.key;
-    records_[child] = {.key = std::move(key), .parent = parent, .enclosing = queued_as(parent), .began = now};
+    maker.row_length++;
+    records_[child] = {.key = std::move(key),
+                       .parent = parent,
+                       .enclosing = queued_as(parent),
+                       .place_in_row = maker.row_length,
+                       .began = now};
 }
 
 std::optional<TaskEnded> Tasks::on_exec(HomePid pid, std::string key, float cpu_s, double now) {
@@ -74,8 +79,10 @@ std::optional<TaskEnded> Tasks::on_exit(HomePid pid, const ProgramRun& whole) {
 
 void Tasks::on_child_ended(const TaskEnded& ended) {
     auto parent = records_.find(ended.parent);
-    if (parent == records_.end() || !ended.process) return;
+    if (parent == records_.end()) return;
     auto& task = parent->second;
+    task.row_length = 0;
+    if (!ended.process) return;
     task.children -= task.children > 0 ? 1 : 0;
     task.has_ended_children = true;
     add_run(task.descendants, *ended.process);

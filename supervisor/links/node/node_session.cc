@@ -76,6 +76,7 @@ SilenceWatch::Interest NodeSession::interest_in_node() const {
     if (!link_up_) return none;
     auto is_signalled = [](const auto& each) {
         const auto& p = *each.second;
+        if (p.departure && p.departure->stands_for_node()) return true;
         return p.state.has_guest() &&
                (p.state.is_held_at_exec() || p.state.is_kill_sent() || p.state.is_core_signal_sent() ||
                 p.state.holds_threads() || p.signals_on_their_way);

@@ -49,8 +49,14 @@ std::vector<HomePid> neighbours_of(HomePid pid) {
 }
 
 // Known before it is stopped for nothing: that ends some waits, or has them begin anew (docs/reference/limits-reference.md).
-std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid) const {
+std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid, bool is_new_worker) const {
     auto its = shared_mappings_of({pid});
+    // The workers of a pool have the same mappings, and reading all of them for each one would take minutes.
+    auto is_kept = [](auto& each) { return each.second->steering.stays_with_sharers(); };
+    if (is_new_worker && setup_.node_features.has(Feature::remote_memory) && std::ranges::none_of(table_.processes(), is_kept)) {
+        drop_separable(its, [](HomePid) { return false; });
+        if (its[pid].empty()) return {pid};
+    }
     if (its.empty()) return {pid};
     std::vector<HomePid> at_home;
     for (auto& [other, p] : table_.processes())
@@ -80,7 +86,7 @@ std::string OutgoingMigration::send_away(Process& p, bool is_new_worker) {
     if (p.state.is_remote() || p.departure) return {};
     auto company = std::make_shared<Company>();
     company->is_new_worker = is_new_worker;
-    company->all = who_leaves_with(p.pid);
+    company->all = who_leaves_with(p.pid, is_new_worker);
     if (company->all.size() > 1 && !setup_.node_features.has(Feature::remote_memory)) p.steering.keep_with_sharers();
     for (auto pid : company->all)
         if (auto why = why_not_now(*table_.process(pid)); !why.empty())
@@ -123,7 +129,17 @@ void OutgoingMigration::have_expected(Process& p) {
     // It would take home's memory while the node fetches its files.
     bool stops_now = p.departure->company->is_new_worker && p.departure->company->all.size() == 1;
     bool can_stop = stops_now && !others_stand && table_.thread(HomeTid(p.pid.value)) && !TaskStatus(p.pid).has_ended();
-    if (can_stop && may_interrupt_calls(p.pid)) come_to_rest(p);
+    if (!can_stop || !may_interrupt_calls(p.pid)) return;
+    come_to_rest(p);
+    session_.silence().expect_answer();
+}
+
+void OutgoingMigration::on_silence() {
+    std::vector<HomePid> standing;
+    for (auto& [pid, p] : table_.processes())
+        if (p->departure && p->departure->stands_for_node()) standing.push_back(pid);
+    for (auto pid : standing)
+        if (auto p = table_.process(pid); p && p->departure) stay(*p, "its node does not answer");
 }
 
 // Who leaves with it, itself included, and hasn't ended meanwhile.
@@ -218,7 +234,7 @@ bool OutgoingMigration::takes_newcomers_along(Process& p) {
     };
     if (std::ranges::none_of(table_.processes(), is_new)) return false;
     bool waits = false;
-    for (auto pid : who_leaves_with(p.pid)) {
+    for (auto pid : who_leaves_with(p.pid, company->is_new_worker)) {
         if (std::ranges::find(company->all, pid) != company->all.end()) continue;
         auto& newcomer = *table_.process(pid);
         if (auto why = why_not_now(newcomer); !why.empty())

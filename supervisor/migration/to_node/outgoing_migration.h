@@ -59,9 +59,10 @@ public:
           first_checkpoints_(first_checkpoints) {}
 
     void join(MigrationRegistry&);
-    std::vector<HomePid> who_leaves_with(HomePid) const;
+    std::vector<HomePid> who_leaves_with(HomePid, bool is_new_worker = false) const;
     std::string send_away(Process&, bool is_new_worker = false);
     void have_expected(Process&);
+    void on_silence();
     void rest_to_leave(Thread&);
     void leave_if_all_rest(Process&);
     void breaks_away(Process&);

@@ -65,6 +65,8 @@ struct Departure {
     int64_t monotonic = 0;               // what its clock showed when all stood still
     uint64_t bytes = 0;                  // of its memory that have gone
 
+    // A new worker has been stopped before the node is ready for it.
+    bool stands_for_node() const { return company->is_new_worker && state.phase() == MigrationPhase::freezing; }
     ThreadState* state_of(HomeTid tid) {
         for (auto& t : capture.image.threads)
             if (t.tid == tid) return &t;

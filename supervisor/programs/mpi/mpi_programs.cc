@@ -15,7 +15,7 @@ namespace omx {
 namespace {
 
 bool is_alone(const InitialStack& stack) {
-    if (auto ranks = stack.variable("PMI_SIZE")) return ranks == "1";
+    if (auto ranks = stack.variable("PMI_SIZE")) return ranks == "1" && !stack.variable("PMI_SPAWNED");
     return std::ranges::none_of(std::array{"PMI_FD", "PMI_PORT", "PMI_RANK", "PMIX_RANK"},
                                 [&](const char* name) { return stack.variable(name).has_value(); });
 }

@@ -67,8 +67,10 @@ MpiVariables variables_for(const MpiLaunch& launch, size_t home_cpus, bool may_s
     if (may_select(launch, "gds", "hash")) variables["PMIX_MCA_gds"] = "hash";
     if (!spreads) return variables;
     if (!variables.empty()) choose_tcp(launch, variables);
-    // The default is the same, but a trial of System V shared memory would bring each rank home.
+    // A shared map of the CPUs, or a trial of System V shared memory, would bring each rank home.
+    if (!launch.find("pmix_hwloc_hole_kind")) variables["PMIX_MCA_pmix_hwloc_hole_kind"] = "none";
     if (!launch.find("shmem")) variables["OMPI_MCA_shmem"] = "mmap";
+    if (variables.contains("OMPI_MCA_btl") && !launch.find("UCX_MEM_EVENTS")) variables["UCX_MEM_EVENTS"] = "no";
     allow_more_ranks_than_cores(launch, variables);
     return variables;
 }
