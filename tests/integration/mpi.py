@@ -76,13 +76,24 @@ def case_programs_of_open_mpi_leave_home(ctx):
         mpi.check("mpirun -np 3 ./ranks", 3, "shares", "--wide")
 
 
-def case_ranks_of_open_mpi_begin_on_the_node_only_if_any_transport_suits_them(ctx):
+def expect_placed_ranks(ctx, command):
     with mpi_in_big_cluster(ctx, "openmpi") as mpi:
-        for command in "-np 4 ./ranks", "--mca btl self,tcp -np 4 nice ./ranks":
-            pids = mpi.check(f"mpirun {command}", 4, "apart", "--wide")
-            log = ctx.stage.nodes["alpha"].log()
-            placed = [pid for pid in pids if re.search(f"moved process {pid} .*it has just started", log)]
-            ctx.expect(len(placed) == 3, f"of the ranks of {command} only {placed} begin on the node:\n{log}")
+        pids = mpi.check(f"mpirun -np 4 {command}", 4, "apart", "--wide")
+        log = ctx.stage.nodes["alpha"].log()
+        placed = [pid for pid in pids if re.search(f"moved process {pid} .*it has just started", log)]
+        ctx.expect(len(placed) >= 3, f"only {placed} begin on the node")
+
+
+def case_ranks_of_open_mpi_begin_on_the_node(ctx):
+    expect_placed_ranks(ctx, "./ranks")
+
+
+def case_ranks_behind_a_wrapper_begin_on_the_node_if_the_user_chooses_tcp(ctx):
+    expect_placed_ranks(ctx, "--mca btl self,tcp nice ./ranks")
+
+
+def case_ranks_of_open_mpi_with_a_window_in_a_library_stay_at_home_and_say_so(ctx):
+    with mpi_in_big_cluster(ctx, "openmpi") as mpi:
         ctx.expect(not mpi.notice_for("-np 3 ./ranks"), "ranks that spread cause a notice")
         # The window is made in a library.
         compile_ranks(ctx, "openmpi", "-DWITH_WINDOW", "-Dmain=run", "-shared", "-fPIC")

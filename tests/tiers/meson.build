@@ -100,6 +100,9 @@ decision_cases = '''
   a_job_keeps_its_queue_while_the_daemon_is_gone forks_wait_for_memory tasks_that_wait_for_each_other_all_begin
   a_guest_returns_for_its_calls_and_leaves_when_it_computes tasks_that_read_pipes_wait_for_memory
   an_ushered_process_that_waits_in_a_read_is_recovered_on_another_node tasks_in_the_queue_are_saved_and_keep_waiting
+  wide_begins_the_added_workers_of_a_pool_on_the_node wide_keeps_short_forks_beside_a_pool_at_home
+  a_placed_fork_begins_at_home_if_its_node_does_not_answer ranks_of_open_mpi_begin_on_the_node
+  ranks_behind_a_wrapper_begin_on_the_node_if_the_user_chooses_tcp
 '''.split()
 
 # These run last, one at a time. The first holds a process in its exec, which disturbs every search of /proc. The others

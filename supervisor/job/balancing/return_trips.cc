@@ -22,7 +22,8 @@ namespace {
 
 constexpr std::chrono::milliseconds kTripPoll{100}, kPollOfAddedWorker{2};
 // After that time the node's CPU may have been given to another process, so the balancer decides.
-constexpr std::chrono::milliseconds kPlacementLasts{1500};
+constexpr std::chrono::milliseconds kPlacementLasts{1500}, kPlaceOfAddedWorkerLasts{30000};
+constexpr int kIdleAttempts = 5;
 constexpr std::string_view kUsedTooOften = "it computes too little between its uses of a semaphore that it maps shared";
 
 // Users of other small files, such as a database's index, would come home again at their first memcpy.
@@ -60,7 +61,8 @@ void ReturnTrips::await_work(HomePid pid) {
 
 bool ReturnTrips::is_cancelled(const Process* p) const {
     if (!p || p->state.is_wanted_home() || p->state.is_to_detach()) return true;
-    return p->balanced && !p->state.is_remote() && std::chrono::steady_clock::now() - p->since > kPlacementLasts;
+    const auto lasts = may_be_added_worker(*p) ? kPlaceOfAddedWorkerLasts : kPlacementLasts;
+    return p->balanced && !p->state.is_remote() && std::chrono::steady_clock::now() - p->since > lasts;
 }
 
 bool ReturnTrips::may_leave_now(HomePid pid) const {
@@ -81,7 +83,9 @@ void ReturnTrips::poll() {
             sample_if_due(*p);
         else if (may_leave_now(pid))
             send_if_due(*p);
-        if (may_be_added_worker(*p) && !p->state.is_remote() && !p->departure) pause = kPollOfAddedWorker;
+        if (may_be_added_worker(*p) && !p->state.is_remote() && !p->departure &&
+            trips_.at(pid).attempts < kIdleAttempts)
+            pause = kPollOfAddedWorker;
     }
     if (!trips_.empty()) next_poll_.ring_in(pause);
 }
@@ -90,7 +94,6 @@ void ReturnTrips::poll() {
 // semaphores by then, and a process that keeps coming home spends ever less of its time on moves.
 void ReturnTrips::send_if_due(Process& p) {
     constexpr float kOpeningS = 0.003F;
-    constexpr int kIdleAttempts = 3;
     const auto& trip = trips_.at(p.pid);
     float worked_s = cpu_seconds_at_home(p.pid) - trip.cpu_before_s;
     const bool is_urgent = may_be_added_worker(p);
