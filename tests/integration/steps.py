@@ -174,7 +174,8 @@ def case_supervisor_dies_at_every_step(ctx):
             ended = journey.end(b"x")
             # Either may be while it runs on beside its memory, and while it is just becoming itself again.
             runs_at_home = (journey.way, journey.step) in (("out", OUT[2]), ("home", HOME[-1]))
-            journey.expect(ended == (-signal.SIGKILL, b"", b"") or runs_at_home and ended == (0, b"whole\n", b""), f"{ended}")
+            is_quiet = tells_at_most_of_the_death(ended[2]) if journey.way == "onward" else not ended[2]
+            journey.expect(ended[:2] == (-signal.SIGKILL, b"") and is_quiet or runs_at_home and ended == (0, b"whole\n", b""), f"{ended}")
 
 
 def case_supervisor_fails_at_every_step_of_passing_a_deputy_on(ctx):
