@@ -150,9 +150,9 @@ def case_former_node_dies_at_every_step_with_who_stays_behind(ctx):
         journey.expect(out == b"whole\n" or not (out or journey.is_committed()), f"it has said {out!r}")
 
 
-def tells_at_most_of_the_death(errors):
-    """The next node's supervisor tells of it, unless it has ended for lack of work by then."""
-    return re.fullmatch(rb"(omxsup: the supervisor for node testnode has died .*\n)?", errors)
+def tells_at_most_of_the_death(errors, node=b"testnode"):
+    """The other node's supervisor tells of it, unless it has ended for lack of work by then."""
+    return re.fullmatch(rb"(omxsup: the supervisor for node %s has died .*\n)?" % node, errors)
 
 
 def case_supervisor_dies_at_every_step_with_who_stays_behind(ctx):
@@ -174,7 +174,7 @@ def case_supervisor_dies_at_every_step(ctx):
             ended = journey.end(b"x")
             # Either may be while it runs on beside its memory, and while it is just becoming itself again.
             runs_at_home = (journey.way, journey.step) in (("out", OUT[2]), ("home", HOME[-1]))
-            is_quiet = tells_at_most_of_the_death(ended[2]) if journey.way == "onward" else not ended[2]
+            is_quiet = tells_at_most_of_the_death(ended[2], b"(testnode|other)") if journey.way == "onward" else not ended[2]
             journey.expect(ended[:2] == (-signal.SIGKILL, b"") and is_quiet or runs_at_home and ended == (0, b"whole\n", b""), f"{ended}")
 
 
