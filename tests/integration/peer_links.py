@@ -2,7 +2,7 @@
 import concurrent.futures
 import threading
 
-from context import read_line, tracer_of
+from context import read_line, tracer_of, wait_until
 from harness import frames, mover
 from harness.wiretap import Wiretap
 from interface import Script
@@ -49,8 +49,15 @@ class Move:
         return mover.move(tracer_of(pid), pid, mover.NEXT_NODE, self.ctx.stage.timeout_s, self.tap.address)
 
     def expect_arrival(self, by_peer_link):
-        refusal = self.relay()
-        self.ctx.expect(refusal == "", f"it was not relayed: {refusal}")
+        answers = []
+
+        def is_answered():
+            answers.append(self.relay())
+            return answers[-1] != "it is moving already"
+
+        # A failed move is reported before its source has given it up.
+        wait_until(self.ctx, is_answered, "its former move does not end")
+        self.ctx.expect(answers[-1] == "", f"it was not relayed: {answers[-1]}")
         way, other = self.tap.bytes_from(by_peer_link), self.tap.bytes_from(not by_peer_link)
         self.ctx.expect(other < MEMORY_BYTES < way, f"{way} bytes took the right way, and {other} the other")
         self.ends_whole_at("beta")
