@@ -37,4 +37,12 @@ void say_bugs_to(int fd);
 // Propagates the error of a Status or Result: OMX_TRY(f());
 #define OMX_TRY(expression) \
     do { if (auto omx_try_ = (expression); !omx_try_) return std::unexpected(std::move(omx_try_.error())); } while (0)
-// auto x = *OMX_... is deliberately absent: write `auto x = f(); if (!x) return std::unexpected(x.error());`
+
+// Yields the value of a Result, or propagates its error: auto file = OMX_VALUE(open_file(path));
+// It returns from the middle of an expression, so use it only as the whole right side of an initialisation or assignment.
+#define OMX_VALUE(expression) \
+    (__extension__({ \
+        auto omx_value_ = (expression); \
+        if (!omx_value_) return std::unexpected(std::move(omx_value_.error())); \
+        *std::move(omx_value_); \
+    }))

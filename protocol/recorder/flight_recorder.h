@@ -30,7 +30,8 @@ enum class FlightEvent : uint8_t {
     guest_forward,
     guest_leave_call,
     guest_finish,
-    // A state machine got an event that its state does not allow. The detail is a system call number.
+    // A state machine got an event that its state does not allow, or a precondition has failed. The detail is a system
+    // call number, or kViolatedLine plus the line of the precondition.
     violation,
 
     // These have no detail.
@@ -65,6 +66,8 @@ enum class FlightEvent : uint8_t {
     checkpoint,
     source,
 };
+
+constexpr uint16_t kViolatedLine = 10'000;
 
 struct FlightEntry {
     int64_t time_ns = 0;  // CLOCK_MONOTONIC
