@@ -33,7 +33,7 @@ Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std:
     enlist(registry_, incoming_, outgoing_, deferred_, detacher_, relay_, signals_, procfs_, mappings_, late_writes_,
            metadata_, file_server_, kept_, shared_, old_copies_, injector_, scheduling_, programs_,
            usage_, dispatcher_, stays_, recovery_, checkpointer_, planner_, first_checkpoints_, protections_,
-           one_way_failures_, return_trips_, balancing_, role_, inherited_, checkpoint_relay_, deaths_, exposures_);
+           one_way_failures_, return_trips_, balancing_, role_, inherited_, deaths_, exposures_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us
@@ -107,7 +107,6 @@ Status Job::run() {
         more |= incoming_.fill_rooms();
         if (first_checkpoints_.store_some()) more = true, planner_.on_schedule_change();
         more |= recovery_.tend();
-        more |= checkpoint_relay_.tend();
         restorer_.retry_behind_output();
         more |= !table_.agenda().empty();
         auto ran = loop_.run_once(more || in_burst ? 0 : -1);

@@ -60,7 +60,6 @@
 #include "supervisor/migration/to_checkpoint/first_checkpoints.h"
 #include "supervisor/migration/to_checkpoint/protection_reporter.h"
 #include "supervisor/migration/from_checkpoint/recovery.h"
-#include "supervisor/migration/between_nodes/checkpoint_relay.h"
 #include "supervisor/migration/between_nodes/deputy_handovers.h"
 #include "supervisor/migration/between_nodes/relay_source.h"
 #include "supervisor/migration/between_nodes/relay_target.h"
@@ -250,10 +249,8 @@ private:
     DeputyHandovers deputy_handovers_{loop_, group_, table_, registry_, injector_, report_, session_, termination_,
         {.on_frame = std::bind_front(&Job::on_frame, this)}};
     RelaySource relay_{setup_, loop_, link_, group_, stats_, shared_, kept_, table_, policy_, injector_, session_,
-        requests_, file_server_, protections_, detacher_, incoming_, deputy_handovers_,
+        requests_, file_server_, protections_, detacher_, incoming_, recovery_, deputy_handovers_,
         {.on_pages_retained = std::bind_front(&GroupRole::note_retained_pages, &role_)}};
-    CheckpointRelay checkpoint_relay_{setup_, loop_, group_, kept_, table_, policy_, injector_, file_server_,
-        protections_, detacher_, incoming_, recovery_, deputy_handovers_};
     RelayTarget arrivals_{setup_, loop_, link_, kept_, table_, registry_, session_, old_copies_, file_server_,
         syscalls_, signals_, termination_, deputy_handovers_,
         {.takes_guests = std::bind_front(&GroupRole::is_open, &role_)}};

@@ -32,7 +32,7 @@ void Job::on_message(const GroupMessage& message) {
     else if (const auto* find = std::get_if<FindNode>(&message.body))
         supervisors_.on_find(message.from, *find);
     else if (const auto* found = std::get_if<NodeFound>(&message.body))
-        orders_.on_found(*found), relay_.on_found(*found), checkpoint_relay_.on_found(*found);
+        orders_.on_found(*found), relay_.on_found(*found);
     else if (const auto* started = std::get_if<Started>(&message.body))
         supervisors_.on_started(message.from, *started), starts_.look_soon();
     else if (const auto* settled = std::get_if<MoveSettled>(&message.body))

@@ -16,7 +16,7 @@ bool Job::tend_journeys() {
     handovers_.tend();
     driver_.run();
     has_news |= freezer_.tend();
-    relay_.tend();
+    has_news |= relay_.tend();
     control_server_.tell_askers();
     has_news |= orders_.tend();
     detacher_.settle_who_is_home();

@@ -66,7 +66,7 @@ void ProcessDriver::take(Process& p, const DriverStep& step) {
         case Next::continue_migration:
             return continue_migration(p);
         case Next::finish_errand:
-            if (p.homecoming) p.homecoming->is_relay() ? relay_.on_errand_done(p) : incoming_.lead_done(p);
+            if (p.homecoming) p.homecoming->is_relay() ? relay_.go_on(p) : incoming_.lead_done(p);
             return;
         case Next::finish_clone:
             return t ? lifecycle_.finish_clone_if_ready(*t) : lifecycle_.finish_clones(p);
@@ -114,7 +114,7 @@ void ProcessDriver::continue_migration(Process& p) {
     if (!p.homecoming) return;
     if (p.homecoming->state.phase() == MigrationPhase::aborting) return incoming_.stay_there(p);
     if (p.homecoming->is_checkpoint()) return checkpointer_.go_on(p);
-    p.homecoming->is_relay() ? relay_.go_on(p) : incoming_.make_room(p);
+    p.homecoming->is_relay() || p.homecoming->goes_onward ? relay_.go_on(p) : incoming_.make_room(p);
 }
 
 void ProcessDriver::on_homecoming(const HomecomingFrame& frame) {

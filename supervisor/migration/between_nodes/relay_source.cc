@@ -2,7 +2,7 @@
 
 #include "loader/image/hard_limits.h"
 #include "loader/image/remote_regions.h"
-#include "loader/os/mount_kinds.h"
+#include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
 #include "protocol/security/route_messages.h"
 #include "protocol/syscalls/judges.h"
@@ -19,6 +19,7 @@
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/migration/between_nodes/deputy_handovers.h"
 #include "supervisor/migration/between_nodes/relayed_files.h"
+#include "supervisor/migration/from_checkpoint/recovery.h"
 #include "supervisor/migration/to_home/incoming_migration.h"
 #include "supervisor/migration/to_node/outgoing_migration.h"
 #include "supervisor/process/records/migration_registry.h"
@@ -29,7 +30,6 @@
 namespace omx {
 namespace {
 
-constexpr off_t kPrefetchedBytes = 128 << 20;  // Of a bigger file the node fetches what is touched.
 // Of pages that wait for the target.
 constexpr size_t kPauseAboveBytes = 4 << 20, kResumeBelowBytes = 2 << 20, kMostQueuedBytes = 64 << 20;
 constexpr double kLongestStallS = 30;
@@ -42,6 +42,17 @@ void send_route(Link& link, const route::Message& message) {
 }
 
 }  // namespace
+
+// The target is not heard while the deputy works, because a recovery cannot leave its rollback half done.
+void RelaySource::Relay::advance(Stage next) {
+    stage = next;
+    progress_at = monotonic_seconds();
+    channel->listen(stage != Stage::asking);
+}
+
+bool RelaySource::is_free(const DeputyThread& t) {
+    return t.call.is_idle() && !t.call.active() && t.told.waiting.empty();
+}
 
 RelaySource::Relay* RelaySource::find(HomePid pid) {
     auto found = relays_.find(pid);
@@ -65,24 +76,35 @@ std::string RelaySource::begin(Process& p, NodeSpec node) {
 void RelaySource::on_found(const NodeFound& found) {
     auto at = std::ranges::find(relays_, found.request, [](const auto& each) { return each.second.request; });
     if (at == relays_.end()) return;
-    auto pid = at->first;
-    if (!found.error.empty()) return abort(pid, found.error);
-    if (found.supervisor == group_.id()) return abort(pid, "it is on that node already");
+    auto& relay = at->second;
+    auto pid = relay.pid;
+    if (!found.error.empty()) return give_up(pid, found.error);
+    if (found.supervisor == group_.id())
+        return give_up(pid,
+                       relay.is_recovery ? "only the node that has lost it has room" : "it is on that node already");
     auto connection = group_.connect(found.supervisor, pid);
-    if (!connection) return abort(pid, connection.error().what);
-    at->second.target = found.supervisor;
-    at->second.stage = Relay::Stage::preparing;
-    at->second.channel =
-        std::make_unique<RelayChannel>(std::move(*connection), loop_, [this, pid] { hear_target(pid); });
+    if (!connection) return give_up(pid, connection.error().what);
+    relay.target = found.supervisor;
+    relay.channel = std::make_unique<RelayChannel>(std::move(*connection), loop_, [this, pid] { hear_target(pid); });
+    relay.advance(Stage::preparing);
 }
 
 void RelaySource::abort(HomePid pid, const Reason& why) {
-    auto relay = relays_.extract(pid);
-    if (!relay) return;
-    pause(relay.mapped(), false);
+    if (const auto* relay = find(pid); relay && !relay->is_recovery) give_up(pid, why);
+}
+
+// Closing the channel makes the target drop what its node has got.
+void RelaySource::give_up(HomePid pid, const Reason& why) {
+    auto ended = relays_.extract(pid);
+    if (!ended) return;
+    auto& relay = ended.mapped();
+    if (relay.is_recovery) {
+        spare_nodes_.note_failure(relay.spare_node, why.text);
+        return recover_at_home(pid);
+    }
+    pause(relay, false);
     const auto* p = table_.process(pid);
-    if (p && !p->homecoming && !relay.mapped().rooms.empty())
-        link_.send(FrameType::expected, 0, ExpectedFrame{pid, false});
+    if (p && !p->homecoming && !relay.rooms.empty()) link_.send(FrameType::expected, 0, ExpectedFrame{pid, false});
     report_failure(pid, why);
 }
 
@@ -104,9 +126,10 @@ void RelaySource::join(MigrationRegistry& registry) {
         if (how == Resumption::stayed_on_node && p.state.goal() == Goal::none) abort(p.pid, Reason(p.why));
     };
     auto forget = [this](Process& p, ProgramEnd end) {
-        // Pre-copied memory and a sent image are the old program's.
         const auto* relay = find(p.pid);
-        bool has_begun = relay && (!relay->rooms.empty() || !relay->state.threads.empty());
+        if (relay && relay->is_recovery) return void(relays_.erase(p.pid));
+        // Pre-copied memory and a sent image are the old program's.
+        bool has_begun = relay && (!relay->rooms.empty() || relay->stage >= Stage::restoring);
         if (end == ProgramEnd::exec && has_begun) abort(p.pid, "it has executed another program");
         if (end != ProgramEnd::exit) return;
         abort(p.pid, "it has ended");
@@ -120,11 +143,12 @@ void RelaySource::join(MigrationRegistry& registry) {
 
 void RelaySource::hear_target(HomePid pid) {
     while (auto* relay = find(pid)) {
+        if (relay->stage == Stage::asking || drop_if_not_awaited(*relay)) return;
         auto frame = relay->channel->link().receive();
-        if (!frame) return abort(pid, "the supervisor for the next node has ended");
+        if (!frame) return give_up(pid, "the supervisor for the next node has ended");
         if (!*frame) return;
         if (auto fine = on_target_frame(*relay, *table_.process(pid), present(*frame)); !fine)
-            abort(pid, fine.error().what);
+            give_up(pid, fine.error().what);
     }
 }
 
@@ -132,32 +156,37 @@ Status RelaySource::on_target_frame(Relay& relay, Process& p, const Frame& frame
     if (frame.type == FrameType::hello) {
         on_hello(relay, p, frame.body);
     } else if (frame.type == FrameType::image_done) {
-        auto done = ImageDone::decode(frame.body);
-        if (!done || !done->error.empty()) return fail(done ? done->error : done.error().what);
-        relay.stage = Relay::Stage::arrived;
-    } else if (relay.stage != Relay::Stage::preparing) {
-        link_.send(frame.type, 0, frame.body);
-    } else if (!relay.ticket) {
-        open_route(relay);
+        auto done = OMX_VALUE(ImageDone::decode(frame.body));
+        if (!done.error.empty()) return fail(done.error);
+        if (relay.is_recovery && !relay.has_sent_pages) return fail("the next node claims what it cannot have yet");
+        relay.advance(Stage::restored);
+    } else if (!relay.is_recovery) {
+        if (relay.stage != Stage::preparing) link_.send(frame.type, 0, frame.body);
+        if (relay.stage == Stage::preparing && !relay.ticket) open_route(relay);
+    } else if (frame.type == FrameType::expected && relay.stage == Stage::preparing) {
+        if (!is_free(*p.threads.at(p.homecoming->lead))) return fail("its threads are busy");
+        ask_deputy(relay, p);
+    } else if (frame.type == FrameType::ready && relay.stage == Stage::restoring && relay.bytes == 0) {
+        relay.next_page = 0;
     }
     return {};
 }
 
-// The next node fetches what the process maps while that still runs.
+// The next node fetches what a guest maps while that still runs.
 void RelaySource::on_hello(Relay& relay, Process& p, View body) {
     auto& node = relay.node;
     Parcel(Bytes(body.begin(), body.end())).get(node);
     auto forbidden = policy_.why_not_to(p, NodeName{node.name, std::string(place_of_address(node.address))});
-    if (!forbidden.empty()) return abort(p.pid, forbidden);
-    if (auto fits = p.cpu_needs.check(node.cpu, setup_.hello.cpu); !fits) return abort(p.pid, fits.error().what);
+    if (!forbidden.empty()) return give_up(p.pid, forbidden);
+    if (auto fits = p.cpu_needs.check(node.cpu, setup_.hello.cpu); !fits) return give_up(p.pid, fits.error().what);
     if (auto fits = check_limits(p.pid, node.limits); !fits)
-        return abort(p.pid, {Cause::hard_limit, fits.error().what});
-    std::vector<RelayedFile> files;
-    for (int file : kept_.of(p.pid))
-        if (struct stat facts{}; cached_stat(file, facts) && facts.st_size <= kPrefetchedBytes)
-            files.push_back({readable_file(p.pid, file, file_server_)});
+        return give_up(p.pid, {Cause::hard_limit, fits.error().what});
+    if (relay.is_recovery && !node.features.has(Feature::checkpoints))
+        return give_up(p.pid, fmt::format("node {} takes no checkpoints", node.name));
+    relay.advance(Stage::preparing);
+    auto files = relay.is_recovery ? std::vector<RelayedFile>() : files_to_prefetch(p.pid, kept_, file_server_);
     auto sent = send_with_files(*relay.channel, files, FrameType::expect, encode_frame(ExpectFrame{p.pid, {}, {}}));
-    if (!sent) abort(p.pid, sent.error().what);
+    if (!sent) give_up(p.pid, sent.error().what);
 }
 
 // Without a peer link the pages pass through home.
@@ -171,13 +200,13 @@ void RelaySource::open_route(Relay& relay) {
 }
 
 void RelaySource::on_prepared(Relay& relay) {
-    relay.stage = Relay::Stage::moving;
+    relay.advance(Stage::freezing);
     table_.process(relay.pid)->state.ask(Next::pursue_goal);
 }
 
 void RelaySource::freeze_if_ready(Process& p) {
     const auto* relay = find(p.pid);
-    if (relay && relay->stage == Relay::Stage::moving && p.may_begin(Operation::relay) == Permission::yes)
+    if (relay && relay->stage == Stage::freezing && p.may_begin(Operation::relay) == Permission::yes)
         link_.send(FrameType::come, 0, ComeFrame{p.pid, std::string(kMovesOn)});
 }
 
@@ -189,14 +218,13 @@ bool RelaySource::intercepts(const Frame& frame) {
     if (relays_.empty() || !std::ranges::count(kAboutRelays, frame.type)) return false;
     auto pid = Reader(frame.body).get<HomePid>();
     auto* relay = find(pid);
-    if (!relay) return false;
+    if (!relay || relay->is_recovery) return false;
     if (frame.type == leave) {
         if (auto why = LeaveFrame::decode(frame.body); why && !leaves_alone(why->reason)) abort(pid, why->reason);
         return false;
     }
-    if (frame.type == neighboured && relay->stage == Relay::Stage::preparing && relay->ticket == frame.id)
-        on_prepared(*relay);
-    if (frame.type == neighboured || relay->stage < Relay::Stage::moving) return false;
+    if (frame.type == neighboured && relay->stage == Stage::preparing && relay->ticket == frame.id) on_prepared(*relay);
+    if (frame.type == neighboured || relay->stage < Stage::freezing) return false;
     if (frame.type == passed) {
         relay->bytes = PassedFrame::decode(frame.body).value_or(PassedFrame()).bytes;
         relay->progress_at = monotonic_seconds();
@@ -217,7 +245,7 @@ void RelaySource::pass_pages(Relay& relay, const Frame& frame) {
     if (!pages || (frame.type == FrameType::to_come && !ToComeFrame::decode(frame.body)))
         return session_.link_lost({fmt::format("the node sent a {} frame that makes no sense", name(frame.type))});
     // These are left over from a relay that was aborted.
-    if (frame.type == FrameType::pages ? relay.state.threads.empty() : relay.rooms.empty()) return;
+    if (frame.type == FrameType::pages ? relay.stage < Stage::restoring : relay.rooms.empty()) return;
     relay.bytes += pages->data.size();
     relay.progress_at = monotonic_seconds();
     target.send(frame.type, 0, frame.body);
@@ -240,14 +268,16 @@ void RelaySource::pause(Relay& relay, bool is_paused) {
 void RelaySource::on_image(Process& p, const HomecomingFrame& frame) {
     const auto* relay = find(p.pid);
     // The node may have frozen it for a relay that was aborted meanwhile.
-    if (relay && relay->stage == Relay::Stage::moving && lie_in(relay->rooms, frame.in_place))
+    if (relay && relay->stage == Stage::freezing && lie_in(relay->rooms, frame.in_place))
         return incoming_.on_image(p, frame, relay->rooms);
     incoming_.abort(p, Cause::called_off);
 }
 
-// The result of a call that can be left, or that ends soon, belongs in the image.
 void RelaySource::go_on(Process& p) {
+    auto& h = *p.homecoming;
+    if (auto* relay = find(p.pid); relay && relay->stage == Stage::asking) return run_errands(*relay, p);
     auto lead = incoming_.find_lead(p);
+    // The result of a call that can be left, or that ends soon, belongs in the image.
     auto ends_soon = [](auto& each) {
         const auto& t = *each.second;
         return t.call.runs_guest_call() &&
@@ -256,79 +286,102 @@ void RelaySource::go_on(Process& p) {
     if (!lead || !find(p.pid) || std::ranges::any_of(p.threads, ends_soon)) return;
     if (auto may = may_pass_deputy(p, table_.count_away() > 1); !may || !*lead)
         return abort(p.pid, may ? "its threads are busy" : may.error().what);
-    auto& h = *p.homecoming;
     h.state.advance(MigrationPhase::mapping);
     h.lead = (*lead)->tid;
-    incoming_.plan_actions(p);
-    plan_questions(p, group_.leader());
-    run_errands(*find(p.pid), p);
+    ask_deputy(*find(p.pid), p);
 }
 
-void RelaySource::on_errand_done(Process& p) {
-    auto* relay = find(p.pid);
-    if (!relay || p.homecoming->state.phase() != MigrationPhase::mapping) return;
-    auto done = errand_done(*p.threads.at(p.homecoming->lead));
-    done ? run_errands(*relay, p) : abort(p.pid, done.error().what);
+// A recovery has planned the rollback of its descriptors already, so that comes first.
+void RelaySource::ask_deputy(Relay& relay, Process& p) {
+    incoming_.plan_actions(p);
+    plan_questions(p, group_.leader());
+    run_errands(relay, p);
 }
 
 void RelaySource::run_errands(Relay& relay, Process& p) {
-    auto is_posted = injector_.next_errand(*p.threads.at(p.homecoming->lead), p.homecoming->work);
-    auto fine = !is_posted ? std::unexpected(is_posted.error()) : *is_posted ? Status() : send_image(relay, p);
-    if (!fine) abort(p.pid, fine.error().what);
+    auto& h = *p.homecoming;
+    auto* lead = table_.thread(h.lead);
+    if (!lead || h.state.phase() == MigrationPhase::aborting) return;
+    bool has_posted = relay.stage == Stage::asking;
+    if (has_posted && (!lead->call.is_idle() || lead->call.active())) return;
+    auto last = has_posted ? errand_done(*lead) : Status();
+    relay.advance(Stage::asking);
+    auto is_posted = last ? injector_.next_errand(*lead, h.work) : std::unexpected(last.error());
+    if (is_posted && *is_posted) return;
+    // After half a rollback the process cannot go on anywhere.
+    if (!is_posted && relay.is_recovery) return recovery_.on_failure(p, is_posted.error().what);
+    auto sent = is_posted ? send_image(relay, p) : std::unexpected(is_posted.error());
+    if (!sent) give_up(p.pid, sent.error().what);
 }
 
 Status RelaySource::send_image(Relay& relay, Process& p) {
     auto& h = *p.homecoming;
-    if (!shared_.used_by(p.pid, h.lead).empty() || !kept_.may_pass_copies_on(p.pid))
+    auto used = p.used;
+    if (relay.is_recovery) {
+        // The deputy's masks are those of a later time, so each is set anew.
+        for (auto& thread : present(h.image).threads) thread.more_signals = false;
+        auto cpu_time = p.remote_cpu;
+        cpu_time.commit();
+        used = cpu_time.total().value_or(CpuTimeUsed());
+    } else if (!shared_.used_by(p.pid, h.lead).empty() || !kept_.may_pass_copies_on(p.pid)) {
         return fail("it has mapped a file shared");
-    auto image = image_for_next_node(p, relay.state);
-    if (!image) return std::unexpected(image.error());
-    std::vector<RelayedFile> files;
-    for (const auto& key : image->files) {
-        auto& relayed = files.emplace_back();
-        if (key.device == 0 || (is_remote(key) && relay.node.features.has(Feature::remote_memory))) continue;
-        if (int file = kept_.find(p.pid, key); file >= 0)
-            relayed = {readable_file(p.pid, file, file_server_), kept_.watch_of(p.pid, key)};
-        if (!relayed.file) return fail("a file that it maps can't be opened any more");
     }
-    auto body = encode_frame(*image);
+    auto image = OMX_VALUE(image_for_next_node(p, relay.state));
+    if (std::ranges::any_of(image.files, is_remote) && !relay.node.features.has(Feature::remote_memory))
+        return fail(fmt::format("node {} has no remote memory", relay.node.name));
+    auto files =
+        OMX_VALUE(relay.is_recovery ? files_of_checkpoint(recovery_.checkpoint_of(p.pid), image, kept_, file_server_)
+                                    : files_of_guest(image, kept_, file_server_));
+    auto body = encode_frame(image);
     if (body.size() > kMaxFrameBytes / 2) return fail("its memory has too many pieces");
-    h.state.advance(MigrationPhase::transferring);
-    relay.progress_at = monotonic_seconds();
-    relay.channel->link().send(FrameType::used, 0, UsedFrame{p.pid, p.used});
+    if (!relay.is_recovery) h.state.advance(MigrationPhase::transferring);
+    relay.advance(Stage::restoring);
+    relay.channel->link().send(FrameType::used, 0, UsedFrame{p.pid, used});
     ArrivalFrame arrival{.pid = p.pid, .monotonic = h.monotonic, .shared = {}, .in_place = h.in_place, .image = body};
     return send_with_files(*relay.channel, files, FrameType::arrival, encode_frame(arrival));
 }
 
 // ---- the commit ----
 
-void RelaySource::tend() {
+bool RelaySource::tend() {
+    constexpr std::chrono::milliseconds kLookEvery{250};
+    if (relays_.empty() && !recovery_.is_busy()) return false;
+    if (!next_look_.is_set()) next_look_.ring_in(kLookEvery);
+    bool has_more = false;
     std::vector<HomePid> pids;
     std::ranges::copy(std::views::keys(relays_), std::back_inserter(pids));
     for (auto pid : pids) {
         auto* relay = find(pid);
-        if (!relay) continue;
-        auto& p = *table_.process(pid);
-        requests_.tell_how_far(pid, relay->bytes,
-                               p.homecoming ? p.homecoming->stood_still() : std::chrono::nanoseconds());
-        if (relay->is_paused && relay->channel->link().queued_bytes() < kResumeBelowBytes) pause(*relay, false);
-        bool awaits_target = relay->is_paused || !relay->state.threads.empty();
-        if (awaits_target && !stall_timer_.is_set()) stall_timer_.ring_in(std::chrono::seconds(1));
-        auto is_idle = [](auto& t) { return t.second->call.is_idle() && t.second->told.waiting.empty(); };
-        if (!p.state.has_guest() || p.state.is_ending())
-            abort(pid, p.state.is_remote() ? "it has ended" : "it is at home");
-        else if (awaits_target && monotonic_seconds() > relay->progress_at + kLongestStallS)
-            abort(pid, kTargetStalls);
-        else if (relay->stage == Relay::Stage::arrived && std::ranges::all_of(p.threads, is_idle))
-            commit(*relay, p);
+        if (!relay || drop_if_not_awaited(*relay)) continue;
+        if (!relay->is_recovery) {
+            tend_guest(*relay, *table_.process(pid));
+            continue;
+        }
+        auto goes_on = tend_recovery(*relay, *table_.process(pid));
+        if (!goes_on) give_up(pid, goes_on.error().what);
+        has_more |= goes_on.value_or(true);
     }
+    if (recovery_.is_busy()) begin_next_recovery();
+    return has_more;
 }
 
-void RelaySource::commit(Relay& relay, Process& p) {
+void RelaySource::tend_guest(Relay& relay, Process& p) {
     auto pid = p.pid;
+    requests_.tell_how_far(pid, relay.bytes, p.homecoming ? p.homecoming->stood_still() : std::chrono::nanoseconds());
+    if (relay.is_paused && relay.channel->link().queued_bytes() < kResumeBelowBytes) pause(relay, false);
+    if (!p.state.has_guest() || p.state.is_ending())
+        return abort(pid, p.state.is_remote() ? "it has ended" : "it is at home");
+    bool awaits_target = relay.is_paused || relay.stage >= Stage::restoring;
+    if (awaits_target && monotonic_seconds() > relay.progress_at + kLongestStallS) return abort(pid, kTargetStalls);
+    if (relay.stage != Stage::restored || !std::ranges::all_of(p.threads, [](auto& t) { return is_free(*t.second); }))
+        return;
     if (p.state.activity() != Activity::relaying || p.homecoming->state.phase() != MigrationPhase::transferring)
         return abort(pid, Cause::called_off);
-    if (auto may = may_pass_deputy(p, table_.count_away() > 1); !may) return abort(pid, may.error().what);
+    if (auto committed = commit_guest(relay, p); !committed) abort(pid, committed.error().what);
+}
+
+Status RelaySource::commit_guest(Relay& relay, Process& p) {
+    OMX_TRY(may_pass_deputy(p, table_.count_away() > 1));
     auto on_end = [this, node = relay.node.name, has_rooms = !relay.rooms.empty()](Process& process, bool is_taken) {
         if (!is_taken && detacher_.is_asked_to_end()) process.state.want_home(Cause::asked);
         if (!is_taken) return report_failure(process.pid, "the supervisor for the next node has not taken it");
@@ -343,10 +396,16 @@ void RelaySource::commit(Relay& relay, Process& p) {
     };
     p.homecoming->bytes = relay.bytes;
     pause(relay, false);
+    return hand_over(relay, on_end);
+}
+
+// Stopping the deputy may end the process, and so the relay. Without an error the relay is over.
+Status RelaySource::hand_over(Relay& relay, std::function<void(Process&, bool is_taken)> on_end) {
+    auto pid = relay.pid;
     auto channel = [this, pid] { return find(pid) ? find(pid)->channel.get() : nullptr; };
-    if (auto given = handovers_.give(pid, relay.target, channel, relay.state, on_end); !given)
-        return abort(pid, given.error().what);
+    OMX_TRY(handovers_.give(pid, relay.target, channel, relay.state, std::move(on_end)));
     relays_.erase(pid);
+    return {};
 }
 
 }  // namespace omx

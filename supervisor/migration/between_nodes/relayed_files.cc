@@ -4,6 +4,7 @@
 
 #include "loader/dump/original_files.h"
 #include "loader/image/remote_regions.h"
+#include "loader/os/mount_kinds.h"
 #include "supervisor/base/slow_io/served_file.h"
 #include "supervisor/checkpoints/guard/checkpoint.h"
 #include "supervisor/files/contents/file_server.h"
@@ -28,8 +29,7 @@ void make_anonymous(Image& image, int32_t index) {
     for (auto& region : image.regions) region.file -= region.file > index;
 }
 
-}  // namespace
-
+// Null if the file cannot be opened any more.
 Parcel::SharedFile readable_file(HomePid pid, int kept_file, FileServer& file_server) {
     if (auto served = ServedFile::behind(kept_file)) return served->path();
     auto file = is_path_only(kept_file)
@@ -38,12 +38,35 @@ Parcel::SharedFile readable_file(HomePid pid, int kept_file, FileServer& file_se
     return file ? std::make_shared<UniqueFd>(std::move(file)) : nullptr;
 }
 
+}  // namespace
+
 Status send_with_files(RelayChannel& channel, const std::vector<RelayedFile>& files, FrameType type, View body) {
     Parcel parcel;
     parcel.put(files);
     OMX_TRY(parcel.send(channel.parcels()));
     channel.link().send(type, 0, body);
     return {};
+}
+
+std::vector<RelayedFile> files_to_prefetch(HomePid pid, KeptFiles& kept, FileServer& file_server) {
+    constexpr off_t kMostBytes = 128 << 20;  // Of a bigger file the node fetches what is touched.
+    std::vector<RelayedFile> files;
+    for (int file : kept.of(pid))
+        if (struct stat facts{}; cached_stat(file, facts) && facts.st_size <= kMostBytes)
+            files.push_back({readable_file(pid, file, file_server)});
+    return files;
+}
+
+Result<std::vector<RelayedFile>> files_of_guest(const Image& image, KeptFiles& kept, FileServer& file_server) {
+    std::vector<RelayedFile> files;
+    for (const auto& key : image.files) {
+        auto& relayed = files.emplace_back();
+        if (key.device == 0 || is_remote(key)) continue;
+        if (int file = kept.find(image.pid, key); file >= 0)
+            relayed = {readable_file(image.pid, file, file_server), kept.watch_of(image.pid, key)};
+        if (!relayed.file) return fail("a file that it maps can't be opened any more");
+    }
+    return files;
 }
 
 Result<std::vector<RelayedFile>> files_of_checkpoint(const Checkpoint& checkpoint, Image& image, KeptFiles& kept,

@@ -7,10 +7,11 @@ namespace omx {
 struct Checkpoint;
 class FileServer;
 
-// Null if the file cannot be opened any more.
-Parcel::SharedFile readable_file(HomePid, int kept_file, FileServer&);
-
 Status send_with_files(RelayChannel&, const std::vector<RelayedFile>&, FrameType, View body);
+
+std::vector<RelayedFile> files_to_prefetch(HomePid, KeptFiles&, FileServer&);
+
+Result<std::vector<RelayedFile>> files_of_guest(const Image&, KeptFiles&, FileServer&);
 
 // `image` is made from the checkpoint's. Mappings whose pages are stored become anonymous memory in it.
 Result<std::vector<RelayedFile>> files_of_checkpoint(const Checkpoint&, Image& image, KeptFiles&, FileServer&);

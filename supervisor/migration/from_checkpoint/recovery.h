@@ -46,7 +46,7 @@ public:
     // -1: the pages of its mappings are stored.
     [[nodiscard]] int file_of(HomePid, size_t index) const;
     void on_failure(Process&, std::string_view why);
-    // For CheckpointRelay, once the process has been rolled back.
+    // For RelaySource, once the process has been rolled back.
     [[nodiscard]] const Checkpoint& checkpoint_of(HomePid) const;
 
 private:
