@@ -57,12 +57,12 @@ endforeach
 
 units = []
 foreach name, paths : {
-  'image': 'os image procfs !os/dynamic_names.cc',
+  'image': 'os image procfs',
   'dump': 'tracing pages vdso dump restore !vdso/leave_vdsos.cc',
 }
   units += configure_file(output: 'all_' + name + '.cc', command: write_unit + ['loader'] + paths.split(), capture: true)
 endforeach
-# The two files that are compiled alone have file-local names that would collide.
-loader_lib = static_library('loader', units, 'os/dynamic_names.cc', 'vdso/leave_vdsos.cc', blobs, cpp_args: unity_arguments,
+# The file that is compiled alone has file-local names that would collide.
+loader_lib = static_library('loader', units, 'vdso/leave_vdsos.cc', blobs, cpp_args: unity_arguments,
   cpp_pch: 'pch/common.h', include_directories: root_include, dependencies: [protocol_dep, digest_dep])
 loader_dep = declare_dependency(link_with: loader_lib, dependencies: [protocol_dep])

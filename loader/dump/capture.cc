@@ -4,6 +4,7 @@
 #include "loader/dump/mapped_files.h"
 #include "loader/dump/own_pages.h"
 #include "loader/os/mount_kinds.h"
+#include "loader/os/proc_fields.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/os/scheduling.h"
 #include "loader/os/text_scan.h"
@@ -113,40 +114,14 @@ Status capture_memory(const ProcDir& process, const FileRegistrar& registrar, co
     return {};
 }
 
-Status capture_layout(const ProcDir& process, Image& image) {
-    auto stat = process.read_text("stat");
-    if (!stat) return std::unexpected(stat.error());
-    auto mm = parse_stat(*stat);
-    if (!mm) return std::unexpected(mm.error());
-    image.mm = *mm;
-    image.name = name_in_stat(*stat);
-    return {};
-}
-
 // All actions but the ignored ones are the default ones after an exec.
 Status capture_status(const ProcDir& process, Image& image) {
-    auto text = process.read_text("status");
-    if (!text) return std::unexpected(text.error());
-    auto status = parse_status(*text);
-    if (!status) return std::unexpected(status.error());
-    if (status->threads != 1) return fail(fmt::format("it has {} threads right after exec", status->threads));
+    auto status = OMX_VALUE(process.read_text("status"));
+    auto threads = field_number(status, "Threads"), ignored = field_number(status, "SigIgn", 16);
+    if (!threads || !ignored) return fail("process status: SigIgn or Threads is missing");
+    if (*threads != 1) return fail(fmt::format("it has {} threads right after exec", *threads));
     for (size_t i = 0; i < image.actions.size(); i++)
-        if (status->ignored >> i & 1) image.actions[i].handler = 1;
-    return {};
-}
-
-Status capture_personality(const ProcDir& process, Image& image) {
-    auto personality = process.read_text("personality");
-    if (!personality) return std::unexpected(personality.error());
-    if (!TextScan(*personality).hex(image.personality)) return fail("personality: not a number");
-    return {};
-}
-
-Status capture_auxv(const ProcDir& process, Image& image) {
-    auto auxv = read_auxv(process);
-    if (!auxv) return std::unexpected(auxv.error());
-    image.auxv = std::move(*auxv);
-    if (auxv_value(View(image.auxv), AT_PHENT) != sizeof(Elf64_Phdr)) return fail("it is a 32-bit program");
+        if (*ignored >> i & 1) image.actions[i].handler = 1;
     return {};
 }
 
@@ -182,12 +157,21 @@ Status capture_limits(const ProcDir& process, Image& image) {
 
 }  // namespace
 
+Status capture_layout(const ProcDir& process, Image& image) {
+    image.auxv = OMX_VALUE(read_auxv(process));
+    if (auxv_value(View(image.auxv), AT_PHENT) != sizeof(Elf64_Phdr)) return fail("it is a 32-bit program");
+    auto stat = OMX_VALUE(process.read_text("stat"));
+    image.mm = OMX_VALUE(parse_stat(stat));
+    image.name = name_in_stat(stat);
+    return {};
+}
+
 Status capture_facts(const ProcDir& process, Image& image) {
     image.kernel_version = kernel_version();
     image.handled = signalfd_signals(process.pid());
-    OMX_TRY(capture_auxv(process, image));
     OMX_TRY(capture_layout(process, image));
-    OMX_TRY(capture_personality(process, image));
+    auto personality = OMX_VALUE(process.read_text("personality"));
+    if (!TextScan(personality).hex(image.personality)) return fail("personality: not a number");
     return capture_limits(process, image);
 }
 

@@ -26,8 +26,10 @@ using FoundFiles = std::map<MappedFileId, FoundFile>;
 // An error says why it can't leave (32-bit program, unknown mapping …).
 Result<Image> capture_exec(HomePid pid, const FileRegistrar&, const FoundFiles& = {});
 
-// What of an image is neither memory nor threads nor signals: layout, auxv, name, personality, limits.
 class ProcDir;
+// The memory layout, the auxv and the name.
+Status capture_layout(const ProcDir&, Image&);
+// What of an image is neither memory nor threads nor signals: the above, personality and limits.
 Status capture_facts(const ProcDir&, Image&);
 
 // fstat, or for an O_PATH descriptor the cached attributes, plus the racy-git rule; regular files only. handle is 0, the caller sets it.

@@ -83,22 +83,6 @@ private:
     Sharing sharing_;
 };
 
-Status read_rest(const ProcDir& process, HomePid pid, Image& image) {
-    auto stat = process.read_text("stat");
-    if (!stat) return std::unexpected(stat.error());
-    auto mm = parse_stat(*stat);
-    if (!mm) return std::unexpected(mm.error());
-    image.mm = *mm;
-    image.pid = pid;
-    auto name = read_name(process);
-    if (!name) return std::unexpected(name.error());
-    image.name = std::move(*name);
-    auto auxv = read_auxv(process);
-    if (!auxv) return std::unexpected(auxv.error());
-    image.auxv = std::move(*auxv);
-    return {};
-}
-
 }  // namespace
 
 bool is_shared_anonymous(const MapsEntry& e) {
@@ -123,7 +107,8 @@ Result<GuestCapture> capture_guest(HomePid pid, HomeTid through, const ContentFi
     GuestCapture capture;
     auto process = ProcDir::open(HomePid(through.value));
     if (!process) return std::unexpected(process.error());
-    OMX_TRY(read_rest(*process, pid, capture.image));
+    capture.image.pid = pid;
+    OMX_TRY(capture_layout(*process, capture.image));
     auto maps = read_smaps(*process);
     if (!maps) return std::unexpected(maps.error());
     auto vdso = find_our_vdso(*process, *maps);

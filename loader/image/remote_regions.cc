@@ -51,13 +51,11 @@ std::optional<uint64_t> only_robust_mutex(HomeTid tid, GuestMemory& memory) {
     uint64_t head = 0, second = 0;
     size_t bytes = 0;
     std::array<uint64_t, 3> list{};
-    auto read = [&](uint64_t at, auto& into) {
-        return memory.read(GuestAddr(at), std::as_writable_bytes(std::span(&into, 1))) == sizeof into;
-    };
-    if (syscall(SYS_get_robust_list, tid.value, &head, &bytes) != 0 || !read(head, list)) return 0;
+    if (syscall(SYS_get_robust_list, tid.value, &head, &bytes) != 0 || !read_object(memory, head, list)) return 0;
     auto [first, word_offset, pending] = list;
     if (first == head) return pending ? pending + word_offset : 0;
-    if ((pending && pending != first) || (read(first & ~uint64_t{1}, second) && second != head)) return std::nullopt;
+    if ((pending && pending != first) || (read_object(memory, first & ~uint64_t{1}, second) && second != head))
+        return std::nullopt;
     return first + word_offset;
 }
 

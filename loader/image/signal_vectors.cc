@@ -24,22 +24,13 @@ struct SavedState {
     Bytes bytes;
 };
 
-template <class T>
-bool fetch(GuestMemory& memory, uint64_t at, T& into) {
-    return memory.read(GuestAddr(at), std::as_writable_bytes(std::span(&into, 1))) == sizeof into;
-}
-
-template <class T>
-bool store(GuestMemory& memory, uint64_t at, const T& value) {
-    return memory.write(GuestAddr(at), std::as_bytes(std::span(&value, 1))) == sizeof value;
-}
-
 // None if the frame has no XSAVE state, which every CPU reads alike.
 std::optional<SavedState> read_state(GuestMemory& memory, uint64_t context) {
     SavedState state;
     auto& told = state.description;
-    if (!fetch(memory, context + kPointerAt, state.address) || !fetch(memory, state.address + kDescriptionAt, told) ||
-        told.magic != kMagic1 || told.bytes < kLeastFrameBytes || told.bytes > kMostFrameBytes)
+    if (!read_object(memory, context + kPointerAt, state.address) ||
+        !read_object(memory, state.address + kDescriptionAt, told) || told.magic != kMagic1 ||
+        told.bytes < kLeastFrameBytes || told.bytes > kMostFrameBytes)
         return std::nullopt;
     state.bytes.resize(told.bytes);
     if (memory.read(GuestAddr(state.address), state.bytes) != told.bytes) return std::nullopt;
@@ -63,10 +54,10 @@ Result<Bytes> convert(const SavedState& state, const XsaveLayout& from, const Xs
 bool move_down(GuestMemory& memory, user_regs_struct& regs, SavedState& state, uint64_t distance) {
     std::array<std::byte, kFrameBytes> frame{};
     uint64_t moved = state.address - distance;
-    if (!fetch(memory, regs.rsp, frame) || memory.writable(GuestAddr(regs.rsp - distance), distance) != distance)
+    if (!read_object(memory, regs.rsp, frame) || memory.writable(GuestAddr(regs.rsp - distance), distance) != distance)
         return false;
     std::memcpy(&frame[kContextAt + kPointerAt], &moved, sizeof moved);
-    if (!store(memory, regs.rsp - distance, frame)) return false;
+    if (!write_object(memory, regs.rsp - distance, frame)) return false;
     regs.rsp -= distance, regs.rsi -= distance, regs.rdx -= distance;
     state.address = moved;
     return true;
@@ -82,7 +73,7 @@ bool SignalVectors::on_entry(GuestMemory& memory, user_regs_struct& regs) const 
     uint64_t lacking = converted ? converted->size() - std::min<size_t>(converted->size(), state->description.room) : 0;
     if (converted && (!lacking || move_down(memory, regs, *state, (lacking + kAlignment - 1) & ~(kAlignment - 1))))
         return memory.write(GuestAddr(state->address), *converted) == converted->size();
-    store(memory, state->address + kDescriptionAt + offsetof(Description, mark), kInNodesLayout);
+    write_object(memory, state->address + kDescriptionAt + offsetof(Description, mark), kInNodesLayout);
     return false;
 }
 

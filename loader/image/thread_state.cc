@@ -82,10 +82,7 @@ void abort_restartable_sequence(ThreadState& s, GuestMemory& memory) {
     constexpr uint64_t kDescriptorAt = 8;                   // struct rseq: cpu_id_start, cpu_id, rseq_cs
     uint64_t descriptor = 0;
     struct { uint32_t version, flags; uint64_t start, bytes, abort; } sequence{};
-    auto read = [&](uint64_t at, auto& into) {
-        return memory.read(GuestAddr(at), std::as_writable_bytes(std::span(&into, 1))) == sizeof into;
-    };
-    if (!s.rseq || !read(s.rseq + kDescriptorAt, descriptor) || !descriptor || !read(descriptor, sequence)) return;
+    if (!s.rseq || !read_object(memory, s.rseq + kDescriptorAt, descriptor) || !descriptor || !read_object(memory, descriptor, sequence)) return;
     if (s.regs.rip - sequence.start < sequence.bytes) s.regs.rip = sequence.abort;
 }
 

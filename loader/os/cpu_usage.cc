@@ -1,24 +1,15 @@
 #include "loader/os/cpu_usage.h"
 
-#include <fcntl.h>
 #include <fmt/core.h>
 
-#include <array>
 #include <sstream>
 
 #include "loader/os/task_status.h"
-#include "protocol/base/unique_fd.h"
+#include "protocol/base/descriptor_io.h"
 
 namespace omx {
 
-std::string read_proc_file(const std::string& path) {
-    UniqueFd file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
-    std::string text;
-    std::array<char, 4096> piece;
-    for (ssize_t got = 0; file && (got = read(file.get(), piece.data(), piece.size())) > 0;)
-        text.append(piece.data(), static_cast<size_t>(got));
-    return text;
-}
+std::string read_proc_file(const std::string& path) { return read_text_file(path).value_or(""); }
 
 std::vector<std::string> records_of(HomePid pid, std::string_view file, char separator) {
     std::istringstream text(read_proc_file(fmt::format("/proc/{}/{}", pid.value, file)));

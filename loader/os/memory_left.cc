@@ -6,6 +6,9 @@
 #include <optional>
 #include <string>
 
+#include "loader/os/proc_fields.h"
+#include "protocol/base/descriptor_io.h"
+
 namespace omx {
 
 namespace {
@@ -18,15 +21,6 @@ std::optional<uint64_t> number_in(const Path& path) {
     return std::ifstream(path) >> number ? std::optional(number) : std::nullopt;
 }
 
-// Of lines "name number …".
-std::optional<uint64_t> field_in(const Path& path, std::string_view wanted) {
-    std::ifstream file(path);
-    uint64_t number = 0;
-    for (std::string name, rest; file >> name >> number && std::getline(file, rest);)
-        if (name == wanted) return number;
-    return std::nullopt;
-}
-
 // The kernel's Documentation/admin-guide: cgroup-v2.rst, cgroup-v1/memory.rst. `line`: what /proc/PID/cgroup has in front of the name.
 struct Controller { const char *line, *mount, *limit, *soft_limit, *used, *inactive_files, *active_files; };
 constexpr Controller kControllers[] = {
@@ -35,8 +29,7 @@ constexpr Controller kControllers[] = {
 
 // The file's first line is "some avg10=0.00 avg60=0.00 avg300=0.00 total=0".
 std::optional<uint64_t> stalled_in(const Path& path) {
-    std::string line;
-    std::getline(std::ifstream(path), line);
+    auto line = first_line(path);
     auto at = line.find("total=");
     return at == line.npos ? std::nullopt : std::optional(std::strtoull(line.c_str() + at + 6, nullptr, 10));
 }
@@ -46,7 +39,8 @@ void narrow_to_group(MemoryStatus& status, uint64_t of_machine, const Controller
     if (c.soft_limit) limit = std::min(limit, number_in(group / c.soft_limit).value_or(kNoLimit));
     auto used = limit < of_machine ? number_in(group / c.used) : std::nullopt;
     if (!used) return;
-    for (auto cache : {c.inactive_files, c.active_files}) *used -= std::min(*used, field_in(group / "memory.stat", cache).value_or(0));
+    auto stat = read_text_file(group / "memory.stat").value_or("");
+    for (auto cache : {c.inactive_files, c.active_files}) *used -= std::min(*used, field_number(stat, cache).value_or(0));
     status.total = std::min(status.total, limit);
     status.available = std::min(status.available, limit - std::min(limit, *used));
     if (status.domain) return;
@@ -57,13 +51,10 @@ void narrow_to_group(MemoryStatus& status, uint64_t of_machine, const Controller
 
 MemoryStatus memory_status(HomePid pid, const Path& root) {
     MemoryStatus status{.stalled_us = stalled_in(root / "proc/pressure/memory").value_or(0)};
-    std::ifstream machine(root / "proc/meminfo");
-    uint64_t kib = 0;
-    for (std::string name, rest; machine >> name >> kib && std::getline(machine, rest);) {
-        if (name == "MemTotal:") status.total = kib << 10;
-        if (name == "MemAvailable:") status.available = kib << 10;
-        if (name == "SwapFree:") status.free_swap = kib << 10;
-    }
+    auto machine = read_text_file(root / "proc/meminfo").value_or("");
+    status.total = field_number(machine, "MemTotal").value_or(0) << 10;
+    if (auto kib = field_number(machine, "MemAvailable")) status.available = *kib << 10;
+    status.free_swap = field_number(machine, "SwapFree").value_or(0) << 10;
     auto of_machine = status.total;
     std::ifstream groups(root / "proc" / std::to_string(pid.value) / "cgroup");
     for (std::string line; std::getline(groups, line);)

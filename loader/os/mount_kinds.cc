@@ -12,12 +12,12 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <sstream>
 
 #include "loader/os/automounts.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/unique_fd.h"
 
 namespace omx {
@@ -50,15 +50,12 @@ dev_t device_in(const struct statx& facts) { return makedev(facts.stx_dev_major,
 
 // The kernel's own mounts are in no table, so a sample of each tells its device.
 std::vector<dev_t> find_internal_devices() {
-    std::array<int, 2> ends{-1, -1};
-    std::ignore = pipe2(ends.data(), O_CLOEXEC);
-    close(ends[1]);
     std::vector<dev_t> devices;
     auto add = [&](long sample) {
         struct stat facts{};
         if (cached_stat(UniqueFd(static_cast<int>(sample)).get(), facts)) devices.push_back(facts.st_dev);
     };
-    add(ends[0]);
+    add(make_pipe().value_or(PipeEnds()).reader.release());
     add(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0));
     add(eventfd(0, EFD_CLOEXEC));
     add(syscall(SYS_pidfd_open, getpid(), 0));
@@ -89,12 +86,9 @@ const MountKinds& own_mounts() {
     pollfd look{changes, POLLPRI, 0};
     if (changes >= 0 && poll(&look, 1, 0) == 0) return mounts;
     if (changes < 0) changes = open("/proc/self/mountinfo", O_RDONLY | O_CLOEXEC);
-    std::string text;
-    std::array<char, 4096> piece{};
     if (changes < 0) return mounts = MountKinds("", true);
     lseek(changes, 0, SEEK_SET);
-    for (ssize_t bytes = 0; (bytes = read(changes, piece.data(), piece.size())) > 0;)
-        text.append(piece.data(), static_cast<size_t>(bytes));
+    const auto text = read_to_end(changes).value_or("");
     mounts = MountKinds(text, true);
     last_automounts() = Automounts(text);
     static const MountKinds at_start = mounts;

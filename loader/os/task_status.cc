@@ -1,55 +1,29 @@
 #include "loader/os/task_status.h"
 #include "loader/os/text_scan.h"
-#include "protocol/base/result.h"
-#include "protocol/base/unique_fd.h"
+#include "protocol/base/descriptor_io.h"
 #include <algorithm>
-#include <charconv>
-#include <fcntl.h>
 #include <filesystem>
 #include <unistd.h>
 
 namespace omx {
 
-// By read(2): a stream would cost as much again, and a signal waits for it.
-TaskStatus::TaskStatus(HomeTid tid) {
-    UniqueFd file(open(fmt::format("/proc/{}/status", tid.value).c_str(), O_RDONLY | O_CLOEXEC));
-    char piece[4096];                                               // groups may be many
-    for (ssize_t n; file && (n = read(file.get(), piece, sizeof piece)) > 0;)
-        text_.append(piece, static_cast<size_t>(n));
-}
-
-// A process's name, the first field, has no line's end in it: the kernel writes it as \n.
-std::string_view TaskStatus::behind(std::string_view field) const {
-    std::string_view text = text_;
-    for (size_t at = text.find(field); at != text.npos; at = text.find(field, at + 1)) {
-        bool whole = (at == 0 || text[at - 1] == '\n') && text.substr(at + field.size()).starts_with(":\t");
-        if (whole) return text.substr(at + field.size() + 2);
-    }
-    return {};
-}
-
-std::optional<uint64_t> TaskStatus::value(std::string_view field, int base) const {
-    auto text = behind(field);
-    text.remove_prefix(std::min(text.find_first_not_of(' '), text.size()));            // sizes are aligned
-    uint64_t v = 0;
-    if (std::from_chars(text.data(), text.data() + text.size(), v, base).ec != std::errc()) return std::nullopt;
-    return v;
-}
+TaskStatus::TaskStatus(HomeTid tid) : text_(read_text_file(fmt::format("/proc/{}/status", tid.value)).value_or("")) {}
 
 std::vector<pid_t> TaskStatus::ids() const {
     std::vector<pid_t> all;
-    TextScan line(behind("NSpid"));
+    TextScan line(field("NSpid"));
     for (pid_t id = 0; (all.empty() || line.skip('\t')) && line.decimal(id);) all.push_back(id);
     return all;
 }
 
+// It is the first field, and may begin with a blank. The kernel escapes a newline in it.
 std::string_view TaskStatus::name() const {
-    auto text = behind("Name");
-    return text.substr(0, text.find('\n'));
+    TextScan line(std::string_view(text_).substr(0, text_.find('\n')));
+    return line.skip("Name:\t") ? line.rest() : "";
 }
 
 char TaskStatus::state() const {
-    auto text = behind("State");
+    auto text = field("State");
     return text.empty() ? 0 : text.front();
 }
 

@@ -1,6 +1,7 @@
 // /proc/PID/status of a task of this machine, as it was when it was read. Nothing of it is remembered anywhere: who asks
 // is rare, and the kernel knows.
 #pragma once
+#include "loader/os/proc_fields.h"
 #include "protocol/base/types.h"
 #include <cstdint>
 #include <optional>
@@ -21,8 +22,9 @@ public:
     char state() const;                                             // R, S, D, T, t, Z …; 0: it doesn't exist
     bool has_ended() const;                                         // gone, or a zombie
     // By the field's name, without the colon. Of several numbers the first.
-    std::optional<uint64_t> number(std::string_view field) const { return value(field, 10); }
-    uint64_t mask(std::string_view field) const { return value(field, 16).value_or(0); }
+    std::string_view field(std::string_view name) const { return field_in(text_, name); }
+    std::optional<uint64_t> number(std::string_view name) const { return field_number(text_, name); }
+    uint64_t mask(std::string_view name) const { return field_number(text_, name, 16).value_or(0); }
     // Its id in our pid namespace, and then in each one down to its own.
     std::vector<pid_t> ids() const;
     // Signals that wait for it, its process's included.
@@ -31,8 +33,6 @@ public:
     bool has_filter_of_its_own() const;
 
 private:
-    std::string_view behind(std::string_view field) const;
-    std::optional<uint64_t> value(std::string_view field, int base) const;
     std::string text_;
 };
 

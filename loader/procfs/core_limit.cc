@@ -1,8 +1,7 @@
 #include "loader/procfs/core_limit.h"
 #include "loader/procfs/proc_files.h"
+#include "protocol/base/descriptor_io.h"
 #include <csignal>
-#include <fcntl.h>
-#include <unistd.h>
 
 namespace omx {
 
@@ -10,10 +9,8 @@ namespace {
 // A limit is for files: what goes to a program, or to a socket, isn't held to it.
 uint64_t least_limit() {
     constexpr uint64_t kHeadOfCore = 4096;
-    UniqueFd pattern(open("/proc/sys/kernel/core_pattern", O_RDONLY | O_CLOEXEC));
-    char first = 0;
-    bool known = pattern && pread(pattern.get(), &first, 1, 0) == 1;
-    return known && (first == '|' || first == '@') ? 0 : kHeadOfCore;
+    auto pattern = first_line("/proc/sys/kernel/core_pattern");
+    return pattern.starts_with('|') || pattern.starts_with('@') ? 0 : kHeadOfCore;
 }
 }  // namespace
 

@@ -1,6 +1,5 @@
 #include "loader/procfs/mapped_file_id.h"
 
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -8,6 +7,7 @@
 #include <bit>
 
 #include "loader/os/local_files.h"
+#include "protocol/base/unique_mapping.h"
 
 namespace omx {
 namespace {
@@ -28,11 +28,10 @@ MappedFileId MappedFileId::of(const MapsEntry& mapping, MountView& mounts) {
 }
 
 std::optional<MapsEntry> own_mapping_of(int fd) {
-    void* page = mmap(nullptr, 1, PROT_READ, MAP_PRIVATE, fd, 0);
-    if (page == MAP_FAILED) return std::nullopt;
+    const UniqueMapping page(1, PROT_READ, MAP_PRIVATE, fd);
+    if (!page) return std::nullopt;
     auto maps = maps_of(HomeTid(gettid()));
-    munmap(page, 1);
-    auto found = std::ranges::upper_bound(maps, std::bit_cast<uint64_t>(page), {}, &MapsEntry::end);
+    auto found = std::ranges::upper_bound(maps, std::bit_cast<uint64_t>(page.data()), {}, &MapsEntry::end);
     return found == maps.end() ? std::nullopt : std::optional(*found);
 }
 

@@ -1,6 +1,8 @@
 #include "loader/procfs/proc_files.h"
+#include "loader/os/proc_fields.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/text_scan.h"
+#include "protocol/base/descriptor_io.h"
 #include <algorithm>
 #include <elf.h>
 #include <fcntl.h>
@@ -26,22 +28,11 @@ Result<UniqueFd> ProcDir::open_file(const char* name, int flags) const {
     return fail_errno(fmt::format("{}/{}{}", path_, name, why));
 }
 
-// Files of /proc say size 0, so read until the end; maps gives whole lines up to a page a time. Most are short, and each
-// new page of memory costs more than their reading.
 Result<std::string> ProcDir::read_text(const char* name) const {
-    auto fd = open_file(name, O_RDONLY);
-    if (!fd) return std::unexpected(fd.error());
-    constexpr size_t kPiece = 4096;
-    std::string text(kPiece, '\0');
-    for (size_t used = 0;;) {
-        if (text.size() - used < kPiece) text.resize(2 * text.size());
-        ssize_t n = ::read(fd->get(), text.data() + used, text.size() - used);
-        if (n < 0) return fail_errno(fmt::format("{}/{}", path_, name));
-        used += static_cast<size_t>(n);
-        if (n > 0) continue;
-        text.resize(used);
-        return text;
-    }
+    auto fd = OMX_VALUE(open_file(name, O_RDONLY));
+    auto text = read_to_end(fd.get());
+    if (!text) return fail_errno(fmt::format("{}/{}", path_, name), text.error().code);
+    return text;
 }
 
 Result<Bytes> read_auxv(const ProcDir& process) {
@@ -66,13 +57,6 @@ uint64_t auxv_value(View auxv, uint64_t type) {
     return 0;
 }
 
-Result<std::string> read_name(const ProcDir& process) {
-    auto name = process.read_text("comm");
-    if (name && name->ends_with('\n')) name->pop_back();
-    if (name) name->resize(std::min<size_t>(name->size(), 15));
-    return name;
-}
-
 std::string name_in_stat(std::string_view text) {
     auto begin = text.find('('), end = text.rfind(')');
     if (begin == text.npos || end <= begin) return {};
@@ -95,22 +79,6 @@ Result<MmFields> parse_stat(std::string_view text) {
     return m;
 }
 
-Result<StatusFields> parse_status(std::string_view text) {
-    StatusFields f;
-    bool have_ignored = false, have_threads = false;
-    while (!text.empty()) {
-        std::string_view line = text.substr(0, text.find('\n'));
-        text.remove_prefix(std::min(text.size(), line.size() + 1));
-        auto value = [&](std::string_view key) {
-            return line.starts_with(key) ? TextScan(line.substr(key.size())) : TextScan("");
-        };
-        if (auto s = value("SigIgn:\t"); s.hex(f.ignored)) have_ignored = true;
-        if (auto s = value("Threads:\t"); s.decimal(f.threads)) have_threads = true;
-    }
-    if (!have_ignored || !have_threads) return fail("process status: SigIgn or Threads is missing");
-    return f;
-}
-
 Status parse_limit(std::string_view text, std::string_view name, uint64_t& soft, uint64_t& hard) {
     auto at = text.find(name);
     if (at == text.npos) return fail(fmt::format("limits: no line begins with {}", name));
@@ -128,16 +96,12 @@ Status parse_limit(std::string_view text, std::string_view name, uint64_t& soft,
 }
 
 Result<uint64_t> lockable_bytes(const ProcDir& process) {
-    auto status = process.read_text("status"), limits = process.read_text("limits"), ids = process.read_text("uid_map");
-    for (auto text : {&status, &limits, &ids})
-        if (!*text) return std::unexpected(text->error());
-    constexpr std::string_view key = "\nCapEff:\t";
-    uint64_t capabilities = 0, soft = 0, hard = 0;
-    auto at = status->find(key);
-    if (at == std::string::npos || !TextScan(std::string_view(*status).substr(at + key.size())).hex(capabilities))
-        return fail("process status: CapEff is missing");
-    OMX_TRY(parse_limit(*limits, "Max locked memory", soft, hard));
-    bool first_namespace = ids->find("4294967295") != std::string::npos;      // elsewhere the capability doesn't count
+    auto status = OMX_VALUE(process.read_text("status"));
+    auto limits = OMX_VALUE(process.read_text("limits"));
+    auto ids = OMX_VALUE(process.read_text("uid_map"));
+    uint64_t capabilities = field_number(status, "CapEff", 16).value_or(0), soft = 0, hard = 0;
+    OMX_TRY(parse_limit(limits, "Max locked memory", soft, hard));
+    bool first_namespace = ids.contains("4294967295");      // elsewhere the capability doesn't count
     return first_namespace && (capabilities >> CAP_IPC_LOCK & 1) ? RLIM64_INFINITY : soft;
 }
 

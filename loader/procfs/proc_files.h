@@ -26,17 +26,9 @@ Result<Bytes> read_auxv(const ProcDir&);
 uint64_t auxv_value(View auxv, uint64_t type);
 // By the text of /proc/PID/stat, which holds comm, too.
 std::string name_in_stat(std::string_view text);
-// comm, as much of it as the kernel keeps.
-Result<std::string> read_name(const ProcDir&);
 
 // From the text of /proc/PID/stat. brk is set to start_brk: the file doesn't have it.
 Result<MmFields> parse_stat(std::string_view text);
-
-struct StatusFields {
-    uint64_t ignored = 0;      // bit signo - 1
-    uint32_t threads = 0;
-};
-Result<StatusFields> parse_status(std::string_view text);
 
 // Two words of a line of /proc/PID/limits. Not by prlimit, which asks for more than a tracer's right when the process
 // has changed its uid.

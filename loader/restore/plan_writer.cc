@@ -1,6 +1,7 @@
 #include "loader/restore/plan_writer.h"
 #include "loader/blobs.h"
 #include "loader/image/image_check.h"
+#include "protocol/base/descriptor_io.h"
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -15,15 +16,6 @@ UniqueFd new_memfd() {
     constexpr unsigned no_exec_seal = 8;        // MFD_NOEXEC_SEAL
     int fd = ::memfd_create("omxsup-plan", MFD_CLOEXEC | no_exec_seal);
     return UniqueFd(fd >= 0 || errno != EINVAL ? fd : ::memfd_create("omxsup-plan", MFD_CLOEXEC));
-}
-
-Status write_all(int fd, View bytes) {
-    while (!bytes.empty()) {
-        ssize_t n = ::write(fd, bytes.data(), bytes.size());
-        if (n < 0) return fail_errno("plan of the restore");
-        bytes = bytes.subspan(static_cast<size_t>(n));
-    }
-    return {};
 }
 
 }  // namespace
@@ -91,8 +83,8 @@ Result<Plan> PlanWriter::finish(uint64_t most_bytes) {
     if (!plan.memfd) return fail_errno("plan of the restore: memfd_create");
     // The stack's pages are a hole behind the data.
     if (::ftruncate(plan.memfd.get(), static_cast<off_t>(header_.bytes)) != 0) return fail_errno("plan of the restore");
-    OMX_TRY(write_all(plan.memfd.get(), file_));
-    OMX_TRY(write_all(plan.memfd.get(), operations));
+    for (View part : {View(file_), operations})
+        OMX_TRY(write_text(plan.memfd.get(), {reinterpret_cast<const char*>(part.data()), part.size()}, "plan of the restore"));
     plan.operations = std::move(doings_);
     return plan;
 }

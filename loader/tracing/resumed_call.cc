@@ -6,12 +6,6 @@
 namespace omx {
 namespace {
 
-template <class T> std::optional<T> read_at(GuestMemory& memory, uint64_t address) {
-    T value{};
-    bool there = memory.read(GuestAddr(address), std::as_writable_bytes(std::span(&value, 1))) == sizeof value;
-    return there ? std::optional(value) : std::nullopt;
-}
-
 // Most say "mov $number, %eax; syscall". Not syscall(3), which Rust and C++ wait by, nor glibc from 2.41 on.
 std::optional<uint64_t> number_in_code(GuestMemory& memory, uint64_t behind_call) {
     struct [[gnu::packed]] Code { uint8_t move; uint32_t number; uint16_t call; };

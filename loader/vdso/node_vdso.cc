@@ -1,8 +1,7 @@
 #include "loader/vdso/node_vdso.h"
 #include "loader/procfs/maps.h"
 #include "loader/os/vdso_symbols.h"
-#include <fstream>
-#include <sstream>
+#include "protocol/base/descriptor_io.h"
 #include <sys/auxv.h>
 
 namespace omx {
@@ -27,9 +26,7 @@ NodeVdso look_up() {
     NodeVdso vdso;
     View object = own_vdso();
     if (object.empty()) return vdso;
-    std::ostringstream text;
-    text << std::ifstream("/proc/self/maps").rdbuf();
-    auto maps = parse_maps(text.str());
+    auto maps = parse_maps(read_text_file("/proc/self/maps").value_or(""));
     if (maps) find_pieces(*maps, ::getauxval(AT_SYSINFO_EHDR), vdso);
     if (vdso.pieces.empty()) return vdso;
     auto function = [&](std::string_view name) { return vdso_symbol(object, name).value_or(0); };

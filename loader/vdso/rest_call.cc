@@ -37,15 +37,11 @@ static_assert(sizeof(RestFrame) + kRedZoneBytes == OMX_REST_DEPTH);
 
 bool has_message(uint64_t nr) { return nr == SYS_sendmsg || nr == SYS_recvmsg; }
 
-bool read_whole(GuestMemory& memory, uint64_t address, auto& object) {
-    return memory.read(GuestAddr(address), std::as_writable_bytes(std::span(&object, 1))) == sizeof object;
-}
-
 // Fills in the frame at `regs.rsp` and the arguments for a call with iovecs. False if its message cannot be read.
 bool plan_pieces(const LongWrite& w, GuestMemory& memory, RestFrame& frame, user_regs_struct& regs) {
     const bool in_message = has_message(frame.nr);
     msghdr message{};
-    if (in_message && !read_whole(memory, w.regs.rsi, message)) return false;
+    if (in_message && !read_object(memory, w.regs.rsi, message)) return false;
     const uint64_t pieces_at = in_message ? std::bit_cast<uint64_t>(message.msg_iov) : w.regs.rsi;
     auto arguments = [&](msghdr& own, size_t offset, uint64_t pieces, uint64_t count) {
         own.msg_iov = std::bit_cast<iovec*>(pieces);
@@ -106,7 +102,7 @@ std::optional<user_regs_struct> push_rest_frame(const LongWrite& w, uint64_t vds
 
 user_regs_struct pop_rest_frame(user_regs_struct regs, uint64_t vdso, GuestMemory& memory) {
     RestFrame frame;
-    if (!is_behind_rest_call(regs.rip, vdso) || !read_whole(memory, regs.rsp, frame)) return regs;
+    if (!is_behind_rest_call(regs.rip, vdso) || !read_object(memory, regs.rsp, frame)) return regs;
     regs.rax += frame.done;
     regs.rdi = frame.args[0];
     regs.rsi = frame.args[1];
@@ -121,7 +117,7 @@ user_regs_struct return_from_rest(user_regs_struct regs, uint64_t vdso, GuestMem
     RestFrame frame;
     const auto result = static_cast<int64_t>(regs.rax);
     const bool is_restarted = -result >= abi::kErestartSys && -result <= abi::kErestartBlock;
-    if (!is_behind_rest_call(regs.rip, vdso) || is_restarted || !read_whole(memory, regs.rsp, frame)) return regs;
+    if (!is_behind_rest_call(regs.rip, vdso) || is_restarted || !read_object(memory, regs.rsp, frame)) return regs;
     const auto bytes = static_cast<uint64_t>(std::max<int64_t>(result, 0));
     if (frame.done + bytes + frame.minus_tail_start == 0) return regs;
     regs.rax = bytes;

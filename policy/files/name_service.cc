@@ -1,8 +1,6 @@
 #include "policy/files/name_service.h"
 
-#include <fcntl.h>
 #include <poll.h>
-#include <spawn.h>
 #include <sys/wait.h>
 
 #include <array>
@@ -11,7 +9,7 @@
 #include <map>
 #include <optional>
 
-#include "protocol/base/unique_fd.h"
+#include "protocol/base/child_process.h"
 
 namespace omx {
 namespace {
@@ -21,23 +19,6 @@ using Clock = std::chrono::steady_clock;
 
 constexpr auto kPatience = 2s, kEntryHoldsFor = 60s, kAbsenceHoldsFor = 10s;
 constexpr size_t kMaxRemembered = 1024;
-
-// Neither $PATH nor any other variable has a say in who somebody is. Returns 0 if getent cannot be started.
-pid_t start_getent(std::string database, std::string key, int output) {
-    std::string program = "/usr/bin/getent", end_of_options = "--";
-    std::array<char*, 5> words{program.data(), end_of_options.data(), database.data(), key.data(), nullptr};
-    std::array<char*, 1> environment{};
-    posix_spawn_file_actions_t actions;
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
-    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDWR, 0);
-    posix_spawn_file_actions_adddup2(&actions, STDIN_FILENO, STDERR_FILENO);
-    posix_spawn_file_actions_addclosefrom_np(&actions, STDERR_FILENO + 1);
-    pid_t child = 0;
-    int error = posix_spawn(&child, program.c_str(), &actions, nullptr, words.data(), environment.data());
-    posix_spawn_file_actions_destroy(&actions);
-    return error ? 0 : child;
-}
 
 // Nothing if time runs out. The name and the id come first, so the rest of a long line is not read.
 std::optional<std::string> read_entry(int input) {
@@ -55,17 +36,21 @@ std::optional<std::string> read_entry(int input) {
 }
 
 std::optional<std::string> run_getent(const std::string& database, const std::string& key) {
-    std::array<int, 2> ends{};
-    if (pipe2(ends.data(), O_CLOEXEC) != 0) return std::nullopt;
-    UniqueFd input(ends[0]);
-    pid_t child = start_getent(database, key, UniqueFd(ends[1]).get());
+    auto pipe = make_pipe();
+    if (!pipe) return std::nullopt;
+    // Neither $PATH nor any other variable has a say in who somebody is.
+    std::array<char*, 1> environment{};
+    auto child = spawn({.words = {"/usr/bin/getent", "--", database, key},
+                        .descriptors = {SpawnRequest::kNull, pipe->writer.get(), SpawnRequest::kNull},
+                        .closes_other_descriptors = true,
+                        .environment = environment.data()});
     if (!child) return std::nullopt;
-    auto entry = read_entry(input.get());
+    pipe->writer.reset();
+    auto entry = read_entry(pipe->reader.get());
     // Where SIGCHLD is ignored, a child that has exited no longer holds its pid.
-    if (waitpid(child, nullptr, WNOHANG) != 0) return entry;
-    kill(child, SIGKILL);
-    while (waitpid(child, nullptr, 0) < 0 && errno == EINTR) {
-    }
+    if (waitpid(*child, nullptr, WNOHANG) != 0) return entry;
+    kill(*child, SIGKILL);
+    reap_child(*child);
     return entry;
 }
 

@@ -1,15 +1,13 @@
 #include "policy/files/policy_parser.h"
 
-#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/time.h>
 #include <sys/wait.h>
 
 #include <csignal>
 
-#include "loader/os/cpu_usage.h"
 #include "protocol/base/bytes.h"
-#include "protocol/base/unique_fd.h"
+#include "protocol/base/child_process.h"
 
 namespace omx {
 namespace {
@@ -17,7 +15,7 @@ namespace {
 constexpr itimerval kParseTimeOut{.it_interval = {}, .it_value = {.tv_sec = 1, .tv_usec = 0}};
 
 // The answer is the error's text, which is empty on success, and the file.
-[[noreturn]] void answer_and_exit(int answer, std::string_view text, const PolicyParser& parse) noexcept {
+std::string make_answer(std::string_view text, const PolicyParser& parse) {
     prctl(PR_SET_DUMPABLE, 0);  // A crash here leaves neither a core file nor the report of a bug.
     for (int signal : {SIGSEGV, SIGILL, SIGFPE, SIGABRT, SIGALRM}) std::signal(signal, SIG_DFL);
     sigset_t none;
@@ -29,11 +27,10 @@ constexpr itimerval kParseTimeOut{.it_interval = {}, .it_value = {.tv_sec = 1, .
     Writer out(bytes);
     out.text(policy ? "" : policy.error().what);
     codec::put(out, policy.value_or(PolicyFile{}));
-    _exit(write(answer, bytes.data(), bytes.size()) < 0 ? 1 : 0);
+    return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
 }
 
-Result<PolicyFile> read_answer(int answer) {
-    auto bytes = read_proc_file(fmt::format("/proc/self/fd/{}", answer));
+Result<PolicyFile> read_answer(std::string_view bytes) {
     Reader in(std::as_bytes(std::span(bytes)));
     std::string error(in.text());
     PolicyFile policy;
@@ -45,15 +42,11 @@ Result<PolicyFile> read_answer(int answer) {
 }  // namespace
 
 Result<PolicyFile> parse_policy_in_child(std::string_view text, const PolicyParser& parse) {
-    UniqueFd answer(memfd_create("omxsup-policy", MFD_CLOEXEC));
-    pid_t child = answer ? fork() : -1;
-    if (child < 0) return fail_errno("which can't be parsed now");
-    if (child == 0) answer_and_exit(answer.get(), text, parse);
-    int status = 0;
-    while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
-    }
-    if (WIFSIGNALED(status) && WTERMSIG(status) == SIGALRM) return fail_errno("which can't be parsed now", ETIMEDOUT);
-    return read_answer(answer.get());
+    constexpr std::string_view kNotNow = "which can't be parsed now";
+    auto answer = ask_child([&] { return make_answer(text, parse); });
+    if (!answer) return fail_errno(kNotNow, answer.error().code);
+    if (WIFSIGNALED(answer->status) && WTERMSIG(answer->status) == SIGALRM) return fail_errno(kNotNow, ETIMEDOUT);
+    return read_answer(answer->text);
 }
 
 }  // namespace omx

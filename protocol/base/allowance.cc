@@ -1,25 +1,16 @@
 #include "protocol/base/allowance.h"
 
-#include <fcntl.h>
 #include <fmt/core.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 
 #include <algorithm>
-#include <array>
 #include <cerrno>
-#include <charconv>
+
+#include "protocol/base/descriptor_io.h"
 
 namespace omx {
-
-uint64_t kernel_setting(const char* path, uint64_t otherwise) {
-    UniqueFd file(open(path, O_RDONLY | O_CLOEXEC));
-    std::array<char, 32> text{};
-    auto bytes = file ? read(file.get(), text.data(), text.size()) : 0;
-    if (bytes > 0) std::from_chars(text.data(), text.data() + bytes, otherwise);
-    return otherwise;
-}
 
 // Zero switches a limit off (pipe(7)).
 Allowance Allowance::of_large_pipes() {

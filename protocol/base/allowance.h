@@ -35,7 +35,4 @@ private:
     std::chrono::steady_clock::time_point next_try_;
 };
 
-// The number in a file of /proc/sys.
-uint64_t kernel_setting(const char* path, uint64_t otherwise);
-
 }  // namespace omx

@@ -1,16 +1,13 @@
 // omxsup is one file without shared libraries, that runs wherever the kernel is new enough. So it can't load this
 // machine's name services (/etc/nsswitch.conf), whose libraries belong to its libc; getent(1) asks them for us.
 #include "protocol/transport/hosts.h"
-#include "protocol/base/unique_fd.h"
+#include "protocol/base/child_process.h"
 #include <arpa/inet.h>
 #include <cstring>
-#include <fcntl.h>
 #include <net/if.h>
 #include <netinet/in.h>
 #include <optional>
-#include <spawn.h>
 #include <sstream>
-#include <sys/wait.h>
 
 namespace omx {
 
@@ -34,24 +31,12 @@ std::optional<Endpoint> numeric(const std::string& host, uint16_t port) {
 }
 
 // What a command says on its standard output.
-Result<std::string> answer_of(std::vector<const char*> words) {
-    int ends[2];
-    if (pipe2(ends, O_CLOEXEC) < 0) return fail_errno("pipe");
-    UniqueFd reader(ends[0]), writer(ends[1]);
-    posix_spawn_file_actions_t actions;
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_adddup2(&actions, writer.get(), STDOUT_FILENO);
-    words.push_back(nullptr);
-    pid_t pid;
-    int error = posix_spawnp(&pid, words[0], &actions, nullptr, const_cast<char**>(words.data()), environ);
-    posix_spawn_file_actions_destroy(&actions);
-    if (error) return fail_errno(fmt::format("can't run {}", words[0]), error);
-    writer.reset();
-    std::string said;
-    char piece[4096];
-    for (ssize_t n; (n = read(reader.get(), piece, sizeof piece)) > 0 || (n < 0 && errno == EINTR);)
-        if (n > 0) said.append(piece, static_cast<size_t>(n));
-    while (waitpid(pid, nullptr, 0) < 0 && errno == EINTR) {}
+Result<std::string> answer_of(std::vector<std::string> words) {
+    auto pipe = OMX_VALUE(make_pipe());
+    auto pid = OMX_VALUE(spawn({std::move(words), {SpawnRequest::kInherited, pipe.writer.get()}}));
+    pipe.writer.reset();
+    auto said = read_to_end(pipe.reader.get());
+    reap_child(pid);
     return said;
 }
 
@@ -64,7 +49,7 @@ Result<std::vector<Endpoint>> endpoints_of(const std::string& host, uint16_t por
                                                  "or a numeric address", host, why), EHOSTUNREACH});
     };
     if (host.starts_with('-')) return unknown("no name begins so");
-    auto answer = answer_of({"getent", "ahosts", host.c_str()});
+    auto answer = answer_of({"getent", "ahosts", host});
     if (!answer) return unknown(answer.error().what);
     std::vector<Endpoint> found;                    // a line for each kind of socket: 127.0.0.1 STREAM localhost
     std::istringstream lines(*answer);

@@ -1,11 +1,11 @@
 // Which user is at the other end of a connection on this machine. The kernel tells for unix sockets; for TCP over
 // loopback the peer's socket is looked up by sock_diag(7), or in /proc/net/tcp where the kernel lacks that.
+#include "protocol/base/descriptor_io.h"
 #include "protocol/transport/link.h"
 #include "protocol/transport/listener_owner.h"
 #include <array>
 #include <charconv>
 #include <cstdio>
-#include <fcntl.h>
 #include <linux/inet_diag.h>
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
@@ -77,20 +77,6 @@ bool parse_end(std::string_view text, End& end) {
     return std::from_chars(port.begin(), port.end(), end.port, 16).ptr == port.end();
 }
 
-Result<std::string> read_all(const char* path) {
-    UniqueFd file(open(path, O_RDONLY | O_CLOEXEC));
-    if (!file) return fail_errno(path);
-    std::string text;
-    char piece[32768];
-    for (;;) {
-        auto got = read(file.get(), piece, sizeof piece);
-        if (got < 0 && errno == EINTR) continue;
-        if (got < 0) return fail_errno(path);
-        if (got == 0) return text;
-        text.append(piece, static_cast<size_t>(got));
-    }
-}
-
 struct Line { End local, remote; unsigned state = 0; uid_t uid = 0; unsigned long inode = 0; };
 
 bool parse_line(const std::string& text, Line& line) {
@@ -143,7 +129,7 @@ std::optional<Line> find_tcp_socket(const End& local, const End& remote) {
     };
     std::optional<Line> best;
     for (const char* path : {"/proc/net/tcp", "/proc/net/tcp6"}) {
-        std::istringstream rows(read_all(path).value_or(""));
+        std::istringstream rows(read_text_file(path).value_or(""));
         for (std::string row; std::getline(rows, row);)
             if (Line line; parse_line(row, line) && rank(line) > (best ? rank(*best) : 0)) best = line;
         if (best && rank(*best) == 3) break;
@@ -164,7 +150,7 @@ bool is_udp_socket_of(uid_t user, const std::array<uint8_t, 16>& ip, uint16_t po
     End sender{ip, port}, any_v6{{}, port}, any_v4 = any_v6;
     any_v4.set_v4(any_v6.address.data());
     bool found = false;
-    std::istringstream rows(read_all("/proc/net/udp").value_or("") + read_all("/proc/net/udp6").value_or(""));
+    std::istringstream rows(read_text_file("/proc/net/udp").value_or("") + read_text_file("/proc/net/udp6").value_or(""));
     for (std::string row; std::getline(rows, row);) {
         Line line;
         if (!parse_line(row, line) || (line.local != sender && line.local != any_v4 && line.local != any_v6)) continue;

@@ -1,10 +1,10 @@
 #include "remote/base/cpu_time.h"
 #include "loader/os/task_stat.h"
+#include "loader/os/task_status.h"
 #include "loader/os/text_scan.h"
+#include "protocol/base/descriptor_io.h"
 #include <algorithm>
 #include <fmt/core.h>
-#include <fstream>
-#include <iterator>
 #include <time.h>
 #include <unistd.h>
 
@@ -13,13 +13,6 @@ namespace {
 
 constexpr uint64_t kNsPerSecond = 1'000'000'000;
 
-std::string read_proc(HomePid pid, HomeTid tid, std::string_view file) {
-    auto path = tid.value ? fmt::format("/proc/{}/task/{}/{}", pid.value, tid.value, file)
-                          : fmt::format("/proc/{}/{}", pid.value, file);
-    std::ifstream in(path);
-    return {std::istreambuf_iterator<char>(in), {}};
-}
-
 struct Stat { uint64_t minor_faults = 0, major_faults = 0, user_ticks = 0, system_ticks = 0; };
 
 Stat read_stat(HomePid pid, HomeTid tid) {
@@ -27,12 +20,7 @@ Stat read_stat(HomePid pid, HomeTid tid) {
     return {stat[TaskStat::minor_faults], stat[TaskStat::major_faults], stat[TaskStat::user], stat[TaskStat::system]};
 }
 
-int64_t max_rss_kib(HomePid pid) {
-    auto text = read_proc(pid, HomeTid(), "status");
-    constexpr std::string_view name = "VmHWM:";
-    auto at = text.find(name);
-    return at == text.npos ? 0 : strtoll(text.c_str() + at + name.size(), nullptr, 10);
-}
+int64_t max_rss_kib(HomePid pid) { return static_cast<int64_t>(TaskStatus(pid).number("VmHWM").value_or(0)); }
 
 uint64_t ticks_to_ns(uint64_t ticks) { return ticks * (kNsPerSecond / static_cast<uint64_t>(sysconf(_SC_CLK_TCK))); }
 
@@ -44,7 +32,7 @@ std::optional<uint64_t> read_thread_clock(const CpuClock& clock) {
     }
     // Another process's thread has no clock for us; here is what the scheduler has counted for it.
     uint64_t ns = 0;
-    if (!TextScan(read_proc(clock.pid, clock.tid, "schedstat")).decimal(ns)) return std::nullopt;
+    if (!TextScan(first_line(fmt::format("/proc/{}/task/{}/schedstat", clock.pid.value, clock.tid.value))).decimal(ns)) return std::nullopt;
     return ns;
 }
 

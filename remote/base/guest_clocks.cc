@@ -92,8 +92,6 @@ void ClockGap::add(int64_t asked, int64_t home, int64_t heard) {
     chosen_width_ = width;
 }
 
-void GuestClocks::Unmap::operator()(omx_clock_page* page) const { munmap(page, OMX_CLOCK_BYTES); }
-
 Result<GuestClocks> GuestClocks::make(UniqueFd offsets, int64_t test_realtime) {
     GuestClocks clocks;
     clocks.offsets_ = std::move(offsets);
@@ -106,9 +104,9 @@ Result<GuestClocks> GuestClocks::make(UniqueFd offsets, int64_t test_realtime) {
 Status GuestClocks::open_pages() {
     UniqueFd writable(memfd_create("omxsup-clocks", MFD_CLOEXEC));
     if (!writable || ftruncate(writable.get(), OMX_CLOCK_BYTES) < 0) return fail_errno("memfd_create");
-    void* p = mmap(nullptr, OMX_CLOCK_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, writable.get(), 0);
-    if (p == MAP_FAILED) return fail_errno("mmap");
-    page_.reset(static_cast<omx_clock_page*>(p));
+    mapping_ = UniqueMapping::shared(writable.get(), OMX_CLOCK_BYTES);
+    if (!mapping_) return fail_errno("mmap");
+    page_ = mapping_.data<omx_clock_page>();
     pages_.reset(open(fmt::format("/proc/self/fd/{}", writable.get()).c_str(), O_RDONLY | O_CLOEXEC));
     if (!pages_) return fail_errno("can't open the guests' clocks");
     for (uint16_t i = 0; i < OMX_MOMENTS; i++) free_moments_.push_back(i);
@@ -198,7 +196,7 @@ std::optional<LentMoment> GuestClocks::lend(const timespec& moment) {
     if (free_moments_.empty()) return std::nullopt;
     LentMoment lent(free_moments_, free_moments_.back());
     free_moments_.pop_back();
-    std::memcpy(reinterpret_cast<char*>(page_.get()) + lent.offset(), &moment, sizeof moment);
+    std::memcpy(reinterpret_cast<char*>(page_) + lent.offset(), &moment, sizeof moment);
     return lent;
 }
 

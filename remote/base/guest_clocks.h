@@ -5,6 +5,7 @@
 #include "loader/stub/clock_page.h"
 #include "protocol/wire/frames.h"
 #include "protocol/base/unique_fd.h"
+#include "protocol/base/unique_mapping.h"
 #include <memory>
 #include <optional>
 #include <time.h>
@@ -88,12 +89,12 @@ public:
     std::optional<LentMoment> lend(const timespec&);
 
 private:
-    struct Unmap { void operator()(omx_clock_page*) const; };
     Status open_pages();
     void tell();
 
     UniqueFd offsets_, pages_;
-    std::unique_ptr<omx_clock_page, Unmap> page_;
+    UniqueMapping mapping_;
+    omx_clock_page* page_ = nullptr;
     std::vector<uint16_t> free_moments_;
     ClockGap gap_;
     ClockFrame home_;                                    // the last that it said, without noise

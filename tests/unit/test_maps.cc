@@ -4,6 +4,7 @@
 #include "loader/procfs/proc_files.h"
 #include "loader/os/vdso_symbols.h"
 #include "loader/blobs.h"
+#include "loader/os/proc_fields.h"
 #include <algorithm>
 #include <doctest/doctest.h>
 #include <fcntl.h>
@@ -117,11 +118,13 @@ TEST_CASE("a process's layout from its stat line") {
 }
 
 TEST_CASE("ignored signals and threads from the status file") {
-    auto s = parse_status("Name:\ta\nThreads:\t3\nSigPnd:\t00\nSigIgn:\t0000000000001000\nSigCgt:\tff\n");
-    REQUIRE(s);
-    CHECK(s->threads == 3);
-    CHECK(s->ignored == 0x1000);
-    CHECK_FALSE(parse_status("Name:\ta\n"));
+    std::string_view text = "Name:\ta\nThreads:\t3\nSigPnd:\t00\nSigIgn:\t0000000000001000\noom_kill_disable 0\noom_kill 7";
+    CHECK(field_number(text, "Threads") == 3);
+    CHECK(field_number(text, "SigIgn", 16) == 0x1000);
+    CHECK(field_number(text, "oom_kill") == 7);
+    CHECK(field_in(text, "Name") == "a");
+    CHECK_FALSE(field_number(text, "Name"));
+    CHECK_FALSE(field_number(text, "Ign"));
 }
 
 TEST_CASE("gaps between what is taken") {

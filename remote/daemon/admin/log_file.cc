@@ -10,6 +10,7 @@
 #include <array>
 #include <csignal>
 
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/text.h"
 #include "protocol/cluster/machine_directory.h"
 
@@ -72,11 +73,8 @@ void LogFile::append(std::string_view text, std::time_t now) {
 Status LogWriter::start(const std::filesystem::path& path) {
     LogFile log(path);
     OMX_TRY(log.open());
-    int lines[2], ties[2];
-    if (pipe2(lines, O_CLOEXEC) != 0) return fail_errno("pipe");
-    UniqueFd reader(lines[0]), writer(lines[1]);
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ties) != 0) return fail_errno("socketpair");
-    UniqueFd ours(ties[0]), its(ties[1]);
+    auto [reader, writer] = OMX_VALUE(make_pipe());
+    auto [ours, its] = OMX_VALUE(make_socket_pair(SOCK_STREAM));
     pid_t pid = fork();
     if (pid < 0) return fail_errno("can't make a process for the log");
     if (pid == 0) {

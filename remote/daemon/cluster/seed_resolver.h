@@ -18,7 +18,7 @@ public:
     void tick(double now);
 
 private:
-    [[noreturn]] void look_up(int pipe, bool reports_errors) const;
+    [[nodiscard]] int look_up(int pipe, bool reports_errors) const;
     void on_answer();
 
     Loop& loop_;

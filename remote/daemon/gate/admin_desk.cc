@@ -1,14 +1,12 @@
 #include "remote/daemon/gate/admin_desk.h"
 
-#include <fcntl.h>
 #include <poll.h>
 #include <sys/prctl.h>
-#include <sys/wait.h>
 
 #include <algorithm>
 #include <csignal>
 
-#include "remote/daemon/main/sandbox.h"
+#include "protocol/base/child_process.h"
 
 namespace omx {
 
@@ -27,17 +25,9 @@ bool send_whole_line(TlsChannel& channel, char kind, std::string_view text) {
     return true;
 }
 
-struct CommandStream {
+struct CommandStream : PipeEnds {
     char kind = 0;
-    UniqueFd reader, writer;
     std::string pending;
-
-    bool open() {
-        int ends[2];
-        if (pipe2(ends, O_CLOEXEC) != 0) return false;
-        reader.reset(ends[0]), writer.reset(ends[1]);
-        return true;
-    }
 
     bool relay(TlsChannel& channel) {
         std::array<char, 4096> text{};
@@ -68,8 +58,9 @@ struct CommandStream {
 
 // The command dies with this process, and so ends when the caller hangs up.
 bool serve_admin_order(TlsChannel& channel, const AdminOrder& order) {
-    CommandStream output{.kind = kAdminOutput}, messages{.kind = kAdminMessage};
-    if (!output.open() || !messages.open() || !send_whole_line(channel, kGateAccepts, "")) return false;
+    CommandStream output{make_pipe().value_or(PipeEnds()), kAdminOutput};
+    CommandStream messages{make_pipe().value_or(PipeEnds()), kAdminMessage};
+    if (!output.reader || !messages.reader || !send_whole_line(channel, kGateAccepts, "")) return false;
     pid_t command = fork();
     if (command < 0) return false;
     if (command == 0) become_admin_command(order, output.writer.get(), messages.writer.get());
@@ -82,9 +73,7 @@ bool serve_admin_order(TlsChannel& channel, const AdminOrder& order) {
             (ready[1].revents && !messages.relay(channel)))
             return false;
     }
-    int status = 1;
-    waitpid(command, &status, 0);
-    return send_whole_line(channel, kAdminStatus, status == 0 ? "0" : "1");
+    return send_whole_line(channel, kAdminStatus, reap_child(command) == 0 ? "0" : "1");
 }
 
 }  // namespace
@@ -93,13 +82,12 @@ Status start_admin_order(TlsChannel& channel, const AdminOrder& order) {
     if (order.verb.empty() || !std::ranges::all_of(order.verb, [](char c) { return c >= 'a' && c <= 'z'; }))
         return fail("the order makes no sense");
     std::signal(SIGCHLD, SIG_IGN);  // The gate needs no child's status, and so never has to reap one.
-    pid_t gate = getpid(), desk = fork();
-    if (desk != 0) return desk < 0 ? fail_errno("it can't make another process") : Status();
-    std::signal(SIGCHLD, SIG_DFL);
-    prepare_connection(channel.fd(), kPatienceSeconds);
-    _exit(die_with_parent(gate) && keep_descriptors_only(std::array{channel.fd()}) && serve_admin_order(channel, order)
-              ? 0
-              : 1);
+    OMX_TRY(start_helper(nullptr, {channel.fd()}, [&] {
+        std::signal(SIGCHLD, SIG_DFL);
+        prepare_connection(channel.fd(), kPatienceSeconds);
+        return serve_admin_order(channel, order) ? 0 : 1;
+    }));
+    return {};
 }
 
 }  // namespace omx

@@ -1,11 +1,10 @@
 #include "remote/daemon/gate/gate.h"
 
-#include <fcntl.h>
-
 #include <algorithm>
 #include <csignal>
 #include <list>
 
+#include "protocol/base/descriptor_io.h"
 #include "protocol/cluster/system_service.h"
 #include "protocol/event/alarm.h"
 #include "protocol/security/handshakes.h"
@@ -168,10 +167,9 @@ private:
     void admit_job(TlsChannel& channel, std::string_view voucher) {
         auto owner = check_job(channel, from_hex<Voucher>(voucher));
         auto secret = owner ? channel.export_secret() : std::unexpected(owner.error());
-        int ends[2];
-        if (secret && pipe2(ends, O_CLOEXEC) != 0) secret = fail_errno("pipe");
-        if (!secret) return refuse(channel, "a job", secret.error().what);
-        UniqueFd reader(ends[0]), writer(ends[1]);
+        auto pipe = secret ? make_pipe() : std::unexpected(secret.error());
+        if (!pipe) return refuse(channel, "a job", pipe.error().what);
+        auto& [reader, writer] = *pipe;
         LinkKey key{*secret, owner->member};
         if (write(writer.get(), &key, sizeof key) != sizeof key || !send_line(channel, {&kGateAccepts, 1})) return;
         std::ignore = send_message(daemon_.get(), to_bytes(*owner), std::array{channel.fd(), reader.get()});

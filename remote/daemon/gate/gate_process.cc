@@ -1,13 +1,10 @@
 #include "remote/daemon/gate/gate_process.h"
 
-#include <sys/prctl.h>
-#include <sys/socket.h>
-
+#include "protocol/base/child_process.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "remote/base/node_log.h"
 #include "remote/daemon/helpers/file_helper.h"
-#include "remote/daemon/main/sandbox.h"
 
 namespace omx {
 
@@ -19,17 +16,10 @@ Result<GateGreeting> GateProcess::start() {
 }
 
 Status GateProcess::launch() {
-    int ends[2];
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) return fail_errno("socketpair");
-    UniqueFd ours(ends[0]), its(ends[1]);
-    pid_t daemon = getpid(), pid = fork();
-    if (pid < 0) return fail_errno("can't start the gate");
-    if (pid == 0) {
-        prctl(PR_SET_NAME, "omxsup-gate");
-        // The daemon's stop signals stay blocked: the gate ends with the daemon, whose jobs may still need a way in.
-        if (!die_with_parent(daemon) || !keep_descriptors_only(std::array{its.get()})) _exit(1);
-        _exit(run_gate(std::move(its), gossip_key_, keys_are_served_));
-    }
+    auto [ours, its] = OMX_VALUE(make_socket_pair());
+    // The daemon's stop signals stay blocked: the gate ends with the daemon, whose jobs may still need a way in.
+    OMX_TRY(start_helper("omxsup-gate", {its.get()},
+                         [&] { return run_gate(std::move(its), gossip_key_, keys_are_served_); }));
     gate_ = std::move(ours);
     owes_reading_ = reading_.has_value();
     send_backlog();

@@ -3,28 +3,20 @@
 #include <fcntl.h>
 #include <linux/pkt_sched.h>
 #include <poll.h>
-#include <sys/prctl.h>
 #include <sys/socket.h>
 
+#include "protocol/base/child_process.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/security/key_store.h"
 #include "protocol/transport/descriptor_message.h"
 #include "protocol/wire/frames.h"
 #include "remote/base/node_log.h"
-#include "remote/daemon/main/sandbox.h"
 #include "remote/files/exports/export_server.h"
 
 namespace omx {
 namespace {
 
 constexpr int kPriorityOfFiles = TC_PRIO_FILLER;
-
-Status make_pair(UniqueFd& one, UniqueFd& other) {
-    int ends[2];
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) return fail_errno("socketpair");
-    one.reset(ends[0]), other.reset(ends[1]);
-    return {};
-}
 
 Result<ExportTree> open_tree(const std::vector<std::string>& exports) {
     return ExportTree::open(exports, KeyStore::of_user().directory());
@@ -38,22 +30,22 @@ Status ExportProcess::configure(const std::vector<std::string>& exports, unsigne
     stop();
     exports_.clear();
     OMX_TRY(open_tree(exports));
-    if (!workers_end_) OMX_TRY(make_pair(workers_end_, servers_end_));
+    if (!workers_end_) std::tie(workers_end_, servers_end_) = OMX_VALUE(make_socket_pair());
     exports_ = exports;
     return start();
 }
 
 Status ExportProcess::start() {
     UniqueFd its;
-    OMX_TRY(make_pair(server_, its));
-    pid_t daemon = getpid(), pid = fork();
-    if (pid != 0) return pid < 0 ? fail_errno("can't start the file server") : Status();
-    prctl(PR_SET_NAME, "omxsup-files");
-    if (!die_with_parent(daemon) || !keep_descriptors_only(std::array{its.get(), servers_end_.get()})) _exit(1);
-    raise_limit_of_files();
-    auto tree = open_tree(exports_);
-    if (!tree) node_log(tree.error().what), _exit(1);
-    run_export_server(*tree, its.get(), servers_end_.get(), patience_s_);
+    std::tie(server_, its) = OMX_VALUE(make_socket_pair());
+    OMX_TRY(start_helper("omxsup-files", {its.get(), servers_end_.get()}, [&] {
+        raise_limit_of_files();
+        auto tree = open_tree(exports_);
+        if (tree) run_export_server(*tree, its.get(), servers_end_.get(), patience_s_);
+        node_log(tree.error().what);
+        return 1;
+    }));
+    return {};
 }
 
 Status ExportProcess::hand_over(const Visitor& visitor, int socket, int key_pipe) {

@@ -1,15 +1,12 @@
 #include "remote/daemon/helpers/file_helper.h"
 
 #include <sys/mman.h>
-#include <sys/prctl.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 
 #include <algorithm>
 
 #include "loader/os/local_files.h"
-#include "remote/daemon/main/sandbox.h"
+#include "protocol/base/child_process.h"
 
 namespace omx {
 
@@ -19,20 +16,14 @@ void FileHelper::ask(Bytes request, OnAnswer on_answer) {
 }
 
 Status FileHelper::start() {
-    int ends[2];
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) return fail_errno("socketpair");
-    UniqueFd ours(ends[0]), its(ends[1]);
-    pid_t parent = getpid(), pid = fork();
-    if (pid < 0) return fail_errno("can't start a process for the node's settings");
-    if (pid == 0) {
-        prctl(PR_SET_NAME, "omxsup-settings");
-        if (!die_with_parent(parent) || !keep_descriptors_only(std::array{its.get()})) _exit(1);
-        while (auto message = receive_message(its.get())) {
+    auto [ours, its] = OMX_VALUE(make_socket_pair());
+    OMX_TRY(start_helper("omxsup-settings", {its.get()}, [this, socket = its.get()] {
+        while (auto message = receive_message(socket)) {
             auto request = text_of_long_message(*message);
-            if (!request || !send_long_message(its.get(), work_(*request))) _exit(1);
+            if (!request || !send_long_message(socket, work_(*request))) return 1;
         }
-        _exit(0);
-    }
+        return 0;
+    }));
     helper_ = std::move(ours);
     loop_.watch_readable(helper_.get(), [this] { on_readable(); });
     return {};
@@ -68,18 +59,8 @@ void FileHelper::close() {
 
 // A child finds out, because is_local_path keeps a descriptor that later forks would close and then go on using.
 bool any_is_served(const std::vector<std::string>& paths) {
-    int ends[2];
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) return false;
-    UniqueFd ours(ends[0]), its(ends[1]);
-    pid_t child = fork();
-    if (child == 0) {
-        if (!std::ranges::all_of(paths, is_local_path)) std::ignore = send_message(its.get(), std::array{std::byte{}});
-        _exit(0);
-    }
-    its.reset();
-    bool is_served = receive_message(ours.get()).has_value();
-    if (child > 0) waitpid(child, nullptr, 0);
-    return is_served;
+    auto answer = ask_child([&] { return std::ranges::all_of(paths, is_local_path) ? "" : "served"; });
+    return answer && !answer->text.empty();
 }
 
 Status send_long_message(int over, View text) {

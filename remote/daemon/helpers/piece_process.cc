@@ -1,33 +1,27 @@
 #include "remote/daemon/helpers/piece_process.h"
 
-#include <sys/prctl.h>
-
+#include "protocol/base/child_process.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "protocol/transport/hang_up.h"
 #include "protocol/transport/pass_socket.h"
-#include "remote/daemon/main/sandbox.h"
-#include "remote/files/contents/file_cache.h"
 
 namespace omx {
 
 void PieceProcess::start() {
     stop();
-    auto workers = cache_socketpair(), doors = cache_socketpair();
+    auto workers = make_socket_pair(), doors = make_socket_pair();
     if (!workers || !doors) return;
     PieceServerSetup setup{workers->second.get(), doors->second.get(), options_.piece_bytes, Features::all()};
     if (std::ranges::count(options_.without, "peer-links")) setup.features.remove(Feature::peer_links);
     if (std::ranges::count(options_.without, "compression")) setup.features.remove(Feature::compression);
-    const pid_t daemon = getpid(), pid = fork();
-    if (pid < 0) return;
-    if (pid == 0) {
-        prctl(PR_SET_NAME, "omxsup-pieces");
+    auto serve = [&] {
         setsid();  // Readers must not stop with a ^Z at the daemon's terminal.
-        if (!die_with_parent(daemon) || !keep_descriptors_only(std::array{setup.workers, setup.side_door})) _exit(1);
         raise_limit_of_files();
-        _exit(chdir("/") == 0 ? run_piece_server(setup) : 1);
-    }
+        return chdir("/") == 0 ? run_piece_server(setup) : 1;
+    };
+    if (!start_helper("omxsup-pieces", {setup.workers, setup.side_door}, serve)) return;
     workers_ = std::move(workers->first);
     side_door_ = std::move(doors->first);
     limit_bytes_ = setup.limit_bytes;

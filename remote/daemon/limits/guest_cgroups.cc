@@ -1,6 +1,5 @@
 #include "remote/daemon/limits/guest_cgroups.h"
 
-#include <fcntl.h>
 #include <fmt/ranges.h>
 #include <sys/stat.h>
 
@@ -9,7 +8,8 @@
 #include <sstream>
 
 #include "loader/os/cpu_usage.h"
-#include "protocol/base/unique_fd.h"
+#include "loader/os/proc_fields.h"
+#include "protocol/base/descriptor_io.h"
 
 namespace omx {
 namespace {
@@ -24,17 +24,12 @@ constexpr std::string_view kPrefix = "omxsup-guests-";
 
 template <class Value>
 bool set(const fs::path& file, const Value& value) {
-    return write_cgroup_file(file, fmt::format("{}", value));
+    return write_text_file(file, fmt::format("{}", value)).has_value();
 }
 
 std::optional<uint64_t> number_in(const fs::path& file) {
     uint64_t number = 0;
     return std::istringstream(read_proc_file(file)) >> number ? std::optional(number) : std::nullopt;
-}
-
-uint64_t field_in(const std::string& text, std::string_view name) {
-    auto at = ("\n" + text).find(fmt::format("\n{} ", name));
-    return at == std::string::npos ? 0 : std::strtoull(text.c_str() + at + name.size(), nullptr, 10);
 }
 
 std::set<std::string> wanted_among(const std::string& list, char separator) {
@@ -86,11 +81,6 @@ bool make_room_below(OwnCgroup& own) {
 }
 
 }  // namespace
-
-bool write_cgroup_file(const fs::path& file, std::string_view text) {
-    UniqueFd fd(open(file.c_str(), O_WRONLY | O_TRUNC | O_CLOEXEC));
-    return fd && write(fd.get(), text.data(), text.size()) == std::ssize(text);
-}
 
 std::vector<OwnCgroup> own_cgroups(const fs::path& root) {
     std::vector<OwnCgroup> groups;
@@ -208,7 +198,9 @@ std::optional<uint64_t> GuestCgroups::memory_in_use(pid_t job) const {
     auto used = number_in(directory / (group->is_unified ? "memory.current" : "memory.usage_in_bytes")).value_or(0);
     auto stat = read_proc_file(directory / "memory.stat");
     std::string total = group->is_unified ? "" : "total_";
-    return used - std::min(used, field_in(stat, total + "inactive_file") + field_in(stat, total + "active_file"));
+    for (const char* cache : {"inactive_file", "active_file"})
+        used -= std::min(used, field_number(stat, total + cache).value_or(0));
+    return used;
 }
 
 void GuestCgroups::limit_memory(pid_t job, uint64_t bytes) const {
@@ -218,9 +210,8 @@ void GuestCgroups::limit_memory(pid_t job, uint64_t bytes) const {
 uint64_t GuestCgroups::oom_kills(pid_t job) const {
     const auto* group = with_memory();
     if (!group) return 0;
-    return field_in(
-        read_proc_file(directory_of(*group, job) / (group->is_unified ? "memory.events" : "memory.oom_control")),
-        "oom_kill");
+    auto file = directory_of(*group, job) / (group->is_unified ? "memory.events" : "memory.oom_control");
+    return field_number(read_proc_file(file), "oom_kill").value_or(0);
 }
 
 }  // namespace omx

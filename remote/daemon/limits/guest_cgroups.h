@@ -22,8 +22,6 @@ std::vector<OwnCgroup> own_cgroups(const std::filesystem::path& root = "/");
 // How many more tasks those and their ancestors allow. None: there is no limit.
 std::optional<uint64_t> tasks_left(const std::vector<OwnCgroup>&);
 
-bool write_cgroup_file(const std::filesystem::path&, std::string_view text);
-
 class GuestCgroups {
 public:
     struct Settings {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cmath>
 
+#include "protocol/base/descriptor_io.h"
 #include "remote/daemon/limits/guest_cgroups.h"
 
 namespace omx {
@@ -23,7 +24,7 @@ std::optional<float> guests_allowance(float cpus, float owners_load, unsigned ot
 void GuestThrottle::limit(std::optional<float> allowance, float cpus) {
     if (std::exchange(allowance_, allowance) == allowance) return;
     auto quota = allowance ? std::to_string(std::lround(*allowance * kThrottlePeriodUs)) : "max";
-    if (write_cgroup_file(cgroup_ / "cpu.max", fmt::format("{} {}", quota, kThrottlePeriodUs))) return;
+    if (write_text_file(cgroup_ / "cpu.max", fmt::format("{} {}", quota, kThrottlePeriodUs))) return;
     running_share_ = allowance.value_or(cpus) / cpus;
     if (!allowance || !next_turn_.is_set()) take_turn();
 }
@@ -36,7 +37,7 @@ void GuestThrottle::take_turn() {
 
 void GuestThrottle::freeze(bool freezes) {
     if (std::exchange(is_frozen_, freezes) != freezes)
-        write_cgroup_file(cgroup_ / "cgroup.freeze", freezes ? "1" : "0");
+        std::ignore = write_text_file(cgroup_ / "cgroup.freeze", freezes ? "1" : "0");
 }
 
 }  // namespace omx

@@ -1,6 +1,7 @@
 #include "remote/daemon/main/sandbox.h"
 #include "loader/procfs/core_limit.h"
 #include "loader/restore/restore.h"
+#include "protocol/base/child_process.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/transport/pass_socket.h"
@@ -18,20 +19,11 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
-#include <sys/wait.h>
 #include <unistd.h>
 #include <vector>
 
 namespace omx {
 namespace {
-
-Status write_file(const char* path, std::string_view text) {
-    UniqueFd fd(open(path, O_WRONLY | O_CLOEXEC));
-    if (!fd) return fail_errno(fmt::format("can't open {}", path));
-    if (write(fd.get(), text.data(), text.size()) != static_cast<ssize_t>(text.size()))
-        return fail_errno(fmt::format("can't write {}", path));
-    return {};
-}
 
 // Which directory the new root hangs on until pivot_root doesn't matter, but it must exist: nodes may be nearly empty.
 Result<std::string> mount_tmpfs(const char* options) {
@@ -82,13 +74,13 @@ Status unshare_as_owner(int others) {
             "AppArmor's kernel.apparmor_restrict_unprivileged_userns may forbid it)");
     // An ordinary user may map only itself, one line, and only after giving up setgroups(2). Mapping to the same number
     // rather than to 0 means that exec of the stub gives no capabilities back.
-    auto mapped = write_file("/proc/self/setgroups", "deny");
-    if (mapped) mapped = write_file("/proc/self/uid_map", fmt::format("{} {} 1", uid, uid));
+    auto mapped = write_text_file("/proc/self/setgroups", "deny");
+    if (mapped) mapped = write_text_file("/proc/self/uid_map", fmt::format("{} {} 1", uid, uid));
     // Ubuntu 24.04 grants the namespace, but no capabilities in it.
     if (!mapped)
         return fail(mapped.error().what + " (AppArmor's kernel.apparmor_restrict_unprivileged_userns may forbid it; "
                                           "`omxsup doctor` on the node has the remedy)");
-    OMX_TRY(write_file("/proc/self/gid_map", fmt::format("{} {} 1", gid, gid)));
+    OMX_TRY(write_text_file("/proc/self/gid_map", fmt::format("{} {} 1", gid, gid)));
     return {};
 }
 
@@ -140,16 +132,10 @@ Result<BigPageFiles> mount_big_page_files() {
 }
 
 Result<BigPageFiles> make_big_page_files() {
-    int ends[2];
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) < 0) return fail_errno("socketpair");
-    UniqueFd ours(ends[0]), its(ends[1]);
-    pid_t helper = fork();
-    if (helper < 0) return fail_errno("can't make a process");
-    if (helper == 0) _exit(pass_big_page_files(its.get()) ? 0 : 1);
+    auto [ours, its] = OMX_VALUE(make_socket_pair());
+    auto helper = OMX_VALUE(start_helper(nullptr, {its.get()}, [&] { return pass_big_page_files(its.get()) ? 0 : 1; }));
     its.reset();
-    int status = -1;
-    while (waitpid(helper, &status, 0) < 0 && errno == EINTR) {}
-    if (status != 0) return fail("this node has no big pages for files in memory");
+    if (reap_child(helper) != 0) return fail("this node has no big pages for files in memory");
     auto writing = take_socket(ours.get()), reading = take_socket(ours.get());
     if (!writing.socket || !reading.socket) return fail("no descriptors left");
     return BigPageFiles(std::move(writing.socket), std::move(reading.socket));
@@ -185,47 +171,14 @@ Status drop_privileges() {
     return {};
 }
 
-Status keep_descriptors_only(std::span<const int> keep) {
-    UniqueFd null(open("/dev/null", O_RDWR | O_CLOEXEC));
-    for (int fd : {STDIN_FILENO, STDOUT_FILENO}) {
-        if (std::ranges::find(keep, fd) != keep.end()) continue;
-        if (null) dup2(null.get(), fd);        // without /dev/null they are simply closed
-        else close(fd);
-    }
-    std::vector<int> sorted(keep.begin(), keep.end());
-    std::ranges::sort(sorted);
-    unsigned next = STDERR_FILENO + 1;
-    for (int fd : sorted) {
-        if (fd < static_cast<int>(next)) continue;
-        if (static_cast<unsigned>(fd) > next && syscall(SYS_close_range, next, fd - 1, 0) < 0)
-            return fail_errno("close_range");
-        next = static_cast<unsigned>(fd) + 1;
-    }
-    null.release();       // closed by the last close_range, or kept if it is one of `keep`
-    if (syscall(SYS_close_range, next, ~0u, 0) < 0) return fail_errno("close_range");
-    return {};
-}
-
-Status die_with_parent(pid_t parent) {
-    if (prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) < 0) return fail_errno("can't ask for a parent-death signal");
-    if (getppid() != parent) return fail("the session's parent is gone already");
-    return {};
-}
-
 Result<uint32_t> pid_max_at_least(uint32_t wanted) {
     constexpr const char* path = "/proc/sys/kernel/pid_max";
-    auto read_it = [&]() -> Result<uint32_t> {
-        std::array<char, 32> text{};
-        UniqueFd fd(open(path, O_RDONLY | O_CLOEXEC));
-        if (!fd || read(fd.get(), text.data(), text.size() - 1) <= 0)
-            return fail_errno(fmt::format("can't read {}", path));
-        return static_cast<uint32_t>(std::strtoul(text.data(), nullptr, 10));
-    };
-    auto now = read_it();
+    auto now = kernel_setting(path, 0);
+    if (!now) return fail_errno(fmt::format("can't read {}", path));
     // Since 6.14 every pid namespace has a pid_max of its own, before that there was one for the machine: root's to
     // raise.
-    if (now && *now < wanted && write_file(path, std::to_string(wanted))) now = read_it();
-    return now;
+    if (now < wanted && write_text_file(path, std::to_string(wanted))) now = kernel_setting(path, now);
+    return static_cast<uint32_t>(now);
 }
 
 }  // namespace omx

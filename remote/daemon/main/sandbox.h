@@ -2,10 +2,7 @@
 // own, an empty read-only root, no capabilities but one, no descriptors but what the worker needs. Needs no privilege.
 #pragma once
 #include "remote/files/contents/big_page_files.h"
-#include "protocol/base/result.h"
-#include "protocol/base/unique_fd.h"
-#include <span>
-#include <sys/types.h>
+#include "protocol/base/child_process.h"
 
 namespace omx {
 
@@ -27,13 +24,6 @@ Status shift_time(int64_t seconds);
 // is about to leave its root; the second is by a process with namespaces of its own, that has ended when this returns.
 Result<BigPageFiles> mount_big_page_files();
 Result<BigPageFiles> make_big_page_files();
-
-// Closes every descriptor that is not in `keep`; 0 and 1 become /dev/null, 2 stays (the node's log).
-Status keep_descriptors_only(std::span<const int> keep);
-
-// SIGKILL for this process when its parent ends. `parent` is the parent's pid as seen from here before the call (0 for
-// a parent outside our pid namespace), so that a parent which died in between is noticed.
-Status die_with_parent(pid_t parent);
 
 // The greatest pid that a process of our pid namespace can get; raises it to `wanted` where we may.
 Result<uint32_t> pid_max_at_least(uint32_t wanted);

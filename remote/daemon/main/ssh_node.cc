@@ -5,6 +5,7 @@
 
 #include <csignal>
 
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/stderr.h"
 #include "protocol/transport/listener_owner.h"
 #include "protocol/transport/pump.h"
@@ -34,13 +35,12 @@ constexpr int kSshNodeFailure = 125, kConnectMs = 5000;
 
 // The node waits for its job as long as the returned descriptor is open.
 Result<UniqueFd> start_node(const std::string& address) {
-    int report[2], starter[2];
-    if (pipe2(report, O_CLOEXEC) != 0 || pipe2(starter, O_CLOEXEC) != 0) return fail_errno("pipe");
+    auto [reader, writer] = OMX_VALUE(make_pipe());
+    auto [starter, tie] = OMX_VALUE(make_pipe());
     pid_t node = fork();
     if (node < 0) return fail_errno("can't start a node");
-    if (node == 0) become_node(address, report[1], starter[0]);
-    close(report[1]), close(starter[0]);
-    UniqueFd reader(report[0]), tie(starter[1]);
+    if (node == 0) become_node(address, writer.get(), starter.get());
+    writer.reset();
     // It says that it listens, or its last line says why it cannot.
     std::string line;
     for (char next = 0, last = 0; read(reader.get(), &next, 1) == 1; last = next) {
@@ -48,7 +48,7 @@ Result<UniqueFd> start_node(const std::string& address) {
         if (next != '\n')
             line += next;
         else if (line.contains(" listening on "))
-            return tie;
+            return std::move(tie);
     }
     return fail("the node did not start: " + line);
 }

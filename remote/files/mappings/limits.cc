@@ -72,11 +72,8 @@ void apply_limits(HomePid pid, const NodeLimits& l) {
 std::optional<rlimit> wanted_limit(GuestThread& t, uint32_t nr, const CallArgs& args) {
     if (nr != SYS_setrlimit && nr != SYS_prlimit64) return std::nullopt;
     uint64_t at = args[nr == SYS_prlimit64 ? 2 : 1];
-    rlimit wanted{};
-    auto bytes = std::as_writable_bytes(std::span(&wanted, 1));
     t.process->memory.through(t.tid);
-    if (!at || t.process->memory.read(GuestAddr(at), bytes) != bytes.size()) return std::nullopt;
-    return wanted;
+    return at ? read_at<rlimit>(t.process->memory, at) : std::nullopt;
 }
 
 // Home has let a limit be changed, perhaps another process's. The caller has not been answered yet.

@@ -7,6 +7,7 @@
 
 #include "loader/os/task_status.h"
 #include "loader/procfs/proc_files.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/masks.h"
 #include "remote/base/debug.h"
 #include "remote/links/home/home_session.h"
@@ -22,21 +23,6 @@ std::string path_of(const ProcAsk& ask) {
 }
 
 uint64_t ticks(uint64_t us) { return us * static_cast<uint64_t>(sysconf(_SC_CLK_TCK)) / 1'000'000; }
-
-Result<std::string> whole_text(const std::string& path) {
-    UniqueFd fd(open(path.c_str(), O_RDONLY | O_CLOEXEC));
-    if (!fd) return fail_errno(path);
-    std::string text;
-    while (text.size() < kLongestText) {
-        size_t used = text.size();
-        text.resize(used + 65536);
-        ssize_t n = read(fd.get(), text.data() + used, text.size() - used);
-        text.resize(used + static_cast<size_t>(std::max<ssize_t>(n, 0)));
-        if (n < 0) return fail_errno(path);
-        if (n == 0) break;
-    }
-    return text;
-}
 
 // Memory and the like: as much as the kernel moves at once, from there on.
 ProcTold move_bytes(const std::string& path, const ProcAsk& ask, Bytes& room) {
@@ -68,9 +54,9 @@ NodeView NodeProcfs::view_of(Process& p, HomeTid task) {
 }
 
 Result<std::string> NodeProcfs::proc_text(Process& p, const ProcAsk& ask, ProcFile file) {
-    auto text = whole_text(fmt::format("{}/{}", path_of(ask), name(file)));
+    auto text = read_text_file(fmt::format("{}/{}", path_of(ask), name(file)), kLongestText);
     if (!text) return text;
-    auto maps = file == ProcFile::maps ? Result<std::string>("") : whole_text(path_of(ask) + "/maps");
+    auto maps = file == ProcFile::maps ? Result<std::string>("") : read_text_file(path_of(ask) + "/maps", kLongestText);
     return in_homes_terms(file, *text, maps ? *maps : "", view_of(p, ask.of_thread ? ask.task : HomeTid()));
 }
 

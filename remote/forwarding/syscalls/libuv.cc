@@ -1,6 +1,6 @@
 #include "remote/forwarding/syscalls/libuv.h"
 #include "loader/dump/capture.h"
-#include "loader/os/dynamic_names.h"
+#include "loader/os/elf_reader.h"
 #include "loader/procfs/proc_files.h"
 #include <algorithm>
 #include <sched.h>
@@ -30,7 +30,7 @@ std::optional<GuestAddr> stack_pointer(HomeTid tid) {
 // Hardly any program calls both: so who names them has them.
 bool holds_libuv(int file) {
     return std::ranges::all_of(std::array{"uv_print_all_handles", "uv_replace_allocator"}, [&](const char* name) {
-        return among_dynamic_names(file, [&](std::string_view names) { return names.contains(name); });
+        return ElfReader(file).among_dynamic_names([&](std::string_view names) { return names.contains(name); });
     });
 }
 

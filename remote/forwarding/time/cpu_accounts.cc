@@ -14,15 +14,6 @@ namespace {
 
 constexpr uint64_t kNsPerSecond = 1'000'000'000;
 
-// A struct in a guest's memory, changed by `change`, if it can be read and written.
-template <class Struct, class Change> void change_in(GuestMemory& memory, uint64_t address, Change change) {
-    Struct value{};
-    GuestAddr at(address);
-    if (at.null() || memory.read(at, std::as_writable_bytes(std::span(&value, 1))) != sizeof value) return;
-    change(value);
-    memory.write(at, std::as_bytes(std::span(&value, 1)));
-}
-
 uint64_t to_ns(const timespec& t) {
     return static_cast<uint64_t>(t.tv_sec) * kNsPerSecond + static_cast<uint64_t>(t.tv_nsec);
 }

@@ -48,13 +48,6 @@ itimerspec to_itimerspec(const itimerval& t) {
     return {timespec_of(t.it_interval), timespec_of(t.it_value)};
 }
 
-template <class T> bool read_from(GuestMemory& memory, uint64_t at, T& value) {
-    return memory.read(GuestAddr(at), std::as_writable_bytes(std::span(&value, 1))) == sizeof value;
-}
-template <class T> bool write_whole(GuestMemory& memory, uint64_t at, const T& value) {
-    return memory.write(GuestAddr(at), std::as_bytes(std::span(&value, 1))) == sizeof value;
-}
-
 itimerspec time_left(const CpuTimer& timer, uint64_t now_ns) {
     uint64_t left = !timer.expires_ns ? 0 : *timer.expires_ns > now_ns ? *timer.expires_ns - now_ns : 1;
     return {timer_timespec(timer.interval_ns), timer_timespec(left)};
@@ -107,12 +100,12 @@ void Timekeeper::keep_cpu_timer(Thread& t, const CallArgs& args) {
     auto& p = *t.process;
     int32_t id = 0;
     auto clock = guests_.clock_meant_by(t, static_cast<int32_t>(args[0]));
-    if (!clock || !guests_.process(clock->pid) || !read_from(p.memory, args[2], id)) return;
+    if (!clock || !guests_.process(clock->pid) || !read_object(p.memory, args[2], id)) return;
     CpuTimer timer{.clock = *clock, .notify = {}, .thread = HomeTid()};
     timer.notify.sigev_notify = SIGEV_SIGNAL;
     timer.notify.sigev_signo = SIGALRM;
     timer.notify.sigev_value.sival_int = id;
-    if (args[1] && !read_from(p.memory, args[1], timer.notify)) return;
+    if (args[1] && !read_object(p.memory, args[1], timer.notify)) return;
     if (timer.notify.sigev_notify & SIGEV_THREAD_ID) timer.thread = guests_.meant_by(p, timer.notify._sigev_un._tid);
     OMX_DEBUG("{}: has CPU timer {}", p.pid.value, id);
     p.cpu_timers.insert_or_assign(id, timer);
@@ -132,7 +125,7 @@ void Timekeeper::note_timer_call(Thread& t, uint32_t nr, const CallArgs& args) {
     int32_t id = 0;
     switch (nr) {
         case SYS_timer_create:
-            if (read_from(p.memory, args[2], id)) p.overruns[id].reset();
+            if (read_object(p.memory, args[2], id)) p.overruns[id].reset();
             return keep_cpu_timer(t, args);
         case SYS_timer_settime:
             id = static_cast<int32_t>(args[0]);
@@ -146,10 +139,10 @@ void Timekeeper::note_timer_call(Thread& t, uint32_t nr, const CallArgs& args) {
             p.cpu_timers.erase(static_cast<int32_t>(args[0]));
             return;
         case SYS_rt_sigtimedwait:
-            if (!args[1] || !read_from(p.memory, args[1], taken)) break;
+            if (!args[1] || !read_object(p.memory, args[1], taken)) break;
             note_overrun(p, taken);
             as_the_kernels(taken);
-            write_whole(p.memory, args[1], taken);
+            write_object(p.memory, args[1], taken);
             return;
         default: break;
     }
@@ -170,7 +163,7 @@ std::optional<int64_t> Timekeeper::cpu_timer_call(Thread& t, uint32_t nr, const 
     auto now_ns = read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0);
     switch (nr) {
         case SYS_timer_settime: return set_cpu_timer(t, timer, args, now_ns);
-        case SYS_timer_gettime: return write_whole(memory, args[1], time_left(timer, now_ns)) ? 0 : -EFAULT;
+        case SYS_timer_gettime: return write_object(memory, args[1], time_left(timer, now_ns)) ? 0 : -EFAULT;
         case SYS_timer_getoverrun: return timer.overrun;
         default: return std::nullopt;
     }
@@ -180,7 +173,7 @@ int64_t Timekeeper::set_cpu_timer(Thread& t, CpuTimer& timer, const CallArgs& ar
     auto& p = *t.process;
     itimerspec wanted{};
     if (!args[2]) return -EINVAL;
-    if (!read_from(p.memory, args[2], wanted)) return -EFAULT;
+    if (!read_object(p.memory, args[2], wanted)) return -EFAULT;
     if (!valid(wanted.it_value) || !valid(wanted.it_interval)) return -EINVAL;
     auto before = time_left(timer, now_ns);
     note_timer_call(t, SYS_timer_settime, args);
@@ -188,7 +181,7 @@ int64_t Timekeeper::set_cpu_timer(Thread& t, CpuTimer& timer, const CallArgs& ar
     auto whose = timer.clock.tid.value ? guests_.thread(timer.clock.tid) : nullptr;
     uint64_t home = timer.clock.tid.value ? (whose ? whose->home_cpu_ns : 0) : p.cpu.home_ns + p.cpu.earlier.total_us() * 1000;
     start_cpu_timer(timer, wanted, now_ns, args[1] & TIMER_ABSTIME ? std::optional(home) : std::nullopt);
-    return !args[3] || write_whole(p.memory, args[3], before) ? 0 : -EFAULT;
+    return !args[3] || write_object(p.memory, args[3], before) ? 0 : -EFAULT;
 }
 
 // `since`: the wanted moment is one of the guest's clock, which shows that much more than ours.
@@ -209,13 +202,13 @@ int64_t Timekeeper::interval_timer_call(Thread& t, uint32_t nr, const CallArgs& 
     auto& timer = interval_timer_of(p, static_cast<int32_t>(args[0]));
     auto now_ns = read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0);
     auto before = to_itimerval(time_left(timer, now_ns));
-    if (nr == SYS_getitimer) return write_whole(p.memory, args[1], before) ? 0 : -EFAULT;
+    if (nr == SYS_getitimer) return write_object(p.memory, args[1], before) ? 0 : -EFAULT;
     itimerval wanted{};                                            // without an address: never, as of old
-    if (args[1] && !read_from(p.memory, args[1], wanted)) return -EFAULT;
+    if (args[1] && !read_object(p.memory, args[1], wanted)) return -EFAULT;
     auto when = to_itimerspec(wanted);
     if (!valid(when.it_value) || !valid(when.it_interval)) return -EINVAL;
     start_cpu_timer(timer, when, now_ns, std::nullopt);
-    return !args[2] || write_whole(p.memory, args[2], before) ? 0 : -EFAULT;
+    return !args[2] || write_object(p.memory, args[2], before) ? 0 : -EFAULT;
 }
 
 // How long until the timer may have run out; nullopt: not before it is set again.

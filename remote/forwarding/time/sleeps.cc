@@ -16,9 +16,8 @@ void note_sleep(GuestThread& t, uint32_t nr, const CallArgs& args) {
     bool of_clock = nr == SYS_clock_nanosleep;
     timespec length{};
     t.process->memory.through(t.tid);
-    auto bytes = std::as_writable_bytes(std::span(&length, 1));
     t.sleep.reset();
-    if (t.process->memory.read(GuestAddr(args[of_clock ? 2 : 0]), bytes) != bytes.size()) return;
+    if (!read_object(t.process->memory, args[of_clock ? 2 : 0], length)) return;
     constexpr int64_t longest = 3'000'000'000;                    // seconds: longer than anybody waits
     if (length.tv_sec < 0 || length.tv_sec > longest || length.tv_nsec < 0 || length.tv_nsec > 999'999'999) return;
     auto clock = static_cast<int32_t>(args[0]);

@@ -56,9 +56,8 @@ void Timekeeper::begin_timed_call(Thread& t) {
     auto wait = rewrite(regs);
     timespec until;
     p.memory.through(t.tid);
-    GuestAddr at(wait ? regs.*wait->until : 0);
-    bool has_moment =
-        !at.null() && p.clocks && p.memory.read(at, std::as_writable_bytes(std::span(&until, 1))) == sizeof until;
+    uint64_t at = wait ? regs.*wait->until : 0;
+    bool has_moment = at && p.clocks && read_object(p.memory, at, until);
     auto moment = has_moment ? for_this_kernel(t, wait->clock, until) : std::nullopt;
     if (!moment) return p.frozen ? injector_.rerun_held_call(t) : injector_.resume(t);
     auto lent = clocks_.lend(*moment);
@@ -109,15 +108,13 @@ std::optional<timespec> Timekeeper::for_this_kernel(Thread& t, clockid_t id, con
 // set to a moment of the guest's clock more would seem to be left than there was.
 void Timekeeper::correct_time_left(Thread& t, const CallArgs& args) {
     if (!t.process->timers_until.contains(static_cast<int32_t>(args[0]))) return;
-    GuestAddr at(args[1]);
     itimerspec told{};
-    auto bytes = std::as_writable_bytes(std::span(&told, 1));
-    if (t.process->memory.read(at, bytes) != sizeof told) return;
+    if (!read_object(t.process->memory, args[1], told)) return;
     int64_t left = told.it_value.tv_sec * kSecondNs + told.it_value.tv_nsec;
     if (left == 0) return;                                   // it isn't running
     auto corrected = moment_of(std::max<int64_t>(left - clocks_.max_lead(), 1));
     told.it_value = {corrected.seconds, corrected.nanoseconds};
-    t.process->memory.write(at, bytes);
+    write_object(t.process->memory, args[1], told);
 }
 
 // What a call that only reads a clock answers; nullopt: another call, or another clock.

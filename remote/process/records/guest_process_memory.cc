@@ -1,5 +1,6 @@
 #include "remote/process/records/guest_process_memory.h"
 #include "loader/dump/capture.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/kernel_abi.h"
 #include <algorithm>
 #include <fcntl.h>
@@ -123,11 +124,8 @@ bool ProcessMemory::mapping_at(uint64_t address, Mapping& m) {
 }
 
 bool ProcessMemory::mapping_from_text(uint64_t address, Mapping& m) {
-    std::string text;
-    char piece[16384];
-    for (ssize_t n; (n = pread(maps_.get(), piece, sizeof piece, static_cast<off_t>(text.size()))) > 0;)
-        text.append(piece, static_cast<size_t>(n));
-    auto entries = parse_maps(text);
+    lseek(maps_.get(), 0, SEEK_SET);
+    auto entries = parse_maps(read_to_end(maps_.get()).value_or(""));
     if (!entries) return false;
     for (auto& e : *entries)
         if (e.start <= address && address < e.end) {

@@ -11,6 +11,7 @@ namespace omx {
 // the other threads go on.
 class ProcessMemory : public GuestMemory {
 public:
+    explicit ProcessMemory(HomeTid tid = {}) : tid_(tid) {}
     void through(HomeTid tid) { tid_ = tid; }
     // After exec: /proc/PID/maps of the old memory is no use.
     void replaced(std::shared_ptr<LazySpace> space) { maps_.reset(), space_ = std::move(space), remote_file = 0; }
@@ -73,13 +74,5 @@ public:
 private:
     GuestMemory& inner_;
 };
-
-// All of it, or false.
-template <class T> bool read_object(ProcessMemory& memory, uint64_t at, T& into) {
-    return memory.read(GuestAddr(at), std::as_writable_bytes(std::span(&into, 1))) == sizeof into;
-}
-template <class T> bool write_object(ProcessMemory& memory, uint64_t at, const T& from) {
-    return memory.write(GuestAddr(at), std::as_bytes(std::span(&from, 1))) == sizeof from;
-}
 
 }  // namespace omx

@@ -1,12 +1,12 @@
 #include "remote/process/start/cpu_numbering.h"
 
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
 
 #include "loader/os/task_stat.h"
+#include "protocol/base/unique_mapping.h"
 
 namespace omx {
 namespace {
@@ -45,10 +45,9 @@ bool CpuNumbering::needs_real_numbers(int file, uint64_t offset, uint64_t bytes)
     bytes = std::min(bytes, static_cast<uint64_t>(about.st_size) - offset);
     if (scanned_.size() == kMaxRemembered) scanned_.clear();
     auto [known, is_new] = scanned_.try_emplace({about.st_dev, about.st_ino, offset, bytes}, true);
-    void* code = is_new ? mmap(nullptr, bytes, PROT_READ, MAP_PRIVATE, file, static_cast<off_t>(offset)) : MAP_FAILED;
-    if (code == MAP_FAILED) return known->second;
-    known->second = has_rseq_sections({static_cast<const std::byte*>(code), bytes});
-    munmap(code, bytes);
+    if (!is_new) return known->second;
+    if (const UniqueMapping code(bytes, PROT_READ, MAP_PRIVATE, file, offset); code)
+        known->second = has_rseq_sections({code.data(), bytes});
     return known->second;
 }
 

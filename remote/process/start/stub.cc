@@ -2,6 +2,7 @@
 #include "loader/tracing/bare_call.h"
 #include "protocol/base/kernel_abi.h"
 #include "loader/tracing/tracee.h"
+#include "protocol/base/descriptor_io.h"
 #include <array>
 #include <fcntl.h>
 #include <linux/capability.h>
@@ -60,9 +61,7 @@ void kill_and_reap(pid_t pid) {
 // To copy the worker's page tables, and then every page that either of the two writes, would take longer than all the rest.
 Result<std::unique_ptr<StubBirth>> fork_stub(const NewIds& ids, int ns_last_pid, const FilterProgram& program, bool uses_stops,
                                              bool in_our_memory, bool has_own_session) {
-    int go[2];
-    if (pipe2(go, O_CLOEXEC) < 0) return fail_errno("pipe");
-    UniqueFd reader(go[0]), writer(go[1]);
+    auto [reader, writer] = OMX_VALUE(make_pipe());
     auto birth = std::make_unique<StubBirth>();
     birth->go = reader.get(), birth->has_own_session = has_own_session;
     birth->flags = SECCOMP_FILTER_FLAG_NEW_LISTENER | (uses_stops ? 0 : abi::kSeccompWaitKillableRecv);

@@ -15,15 +15,6 @@ namespace omx {
 namespace {
 constexpr uint64_t kSecondUs = 1'000'000, kNsPerSecond = 1'000'000'000;
 
-template <class Struct, class Change>
-void change_in(GuestMemory& memory, uint64_t address, Change change) {
-    Struct value{};
-    auto bytes = std::as_writable_bytes(std::span(&value, 1));
-    if (!address || memory.read(GuestAddr(address), bytes) != bytes.size()) return;
-    change(value);
-    memory.write(GuestAddr(address), bytes);
-}
-
 void add_to_clock(GuestMemory& memory, uint64_t address, uint64_t us) {
     change_in<timespec>(memory, address, [&](timespec& time) {
         auto ns = static_cast<uint64_t>(time.tv_nsec) + us % kSecondUs * 1000;

@@ -13,18 +13,11 @@ namespace {
 
 uint64_t clock_ticks(uint64_t us) { return us * static_cast<uint64_t>(sysconf(_SC_CLK_TCK)) / 1'000'000; }
 
-template <class Struct>
-std::optional<Struct> read_answer(GuestMemory& memory, uint64_t address) {
-    Struct value{};
-    auto bytes = std::as_writable_bytes(std::span(&value, 1));
-    return address && memory.read(GuestAddr(address), bytes) == bytes.size() ? std::optional(value) : std::nullopt;
-}
-
 void add_to_rusage(GuestMemory& memory, uint64_t address, const NodeUsage& used) {
-    auto usage = used.is_empty() ? std::nullopt : read_answer<rusage>(memory, address);
-    if (!usage) return;
-    add_to(*usage, {used.user_us, used.system_us, static_cast<int64_t>(used.peak_kib)});
-    memory.write(GuestAddr(address), std::as_bytes(std::span(&*usage, 1)));
+    if (used.is_empty()) return;
+    change_in<rusage>(memory, address, [&](rusage& usage) {
+        add_to(usage, {used.user_us, used.system_us, static_cast<int64_t>(used.peak_kib)});
+    });
 }
 
 // `at` is in front of the number, and behind it afterwards.
@@ -83,21 +76,21 @@ void RemoteUsage::add_to_answer(uint64_t nr, const CallArgs& args, int64_t resul
         int32_t signal, error, code, padding, pid;
     };
     if (nr == SYS_wait4) {
-        auto status = read_answer<int>(memory, args[1]).value_or(0);
+        auto status = read_at<int>(memory, args[1]).value_or(0);
         if (WIFEXITED(status) || WIFSIGNALED(status))
             add_child_to_answer(static_cast<pid_t>(result), args[3], true, memory);
     } else if (nr == SYS_waitid) {
-        auto info = read_answer<WaitInfo>(memory, args[2]).value_or(WaitInfo());
+        auto info = read_at<WaitInfo>(memory, args[2]).value_or(WaitInfo());
         if (info.code == CLD_EXITED || info.code == CLD_KILLED || info.code == CLD_DUMPED)
             add_child_to_answer(info.pid, args[4], !(args[3] & WNOWAIT), memory);
     } else if (nr == SYS_getrusage) {
         bool is_of_children = static_cast<int32_t>(args[0]) == RUSAGE_CHILDREN;
         add_to_rusage(memory, args[1], is_of_children ? children(is_gone) : NodeUsage{.peak_kib = peak_kib_});
-    } else if (auto times = nr == SYS_times ? read_answer<tms>(memory, args[0]) : std::nullopt) {
+    } else if (auto times = nr == SYS_times ? read_at<tms>(memory, args[0]) : std::nullopt) {
         const auto& used = children(is_gone);
         times->tms_cutime += static_cast<clock_t>(clock_ticks(used.user_us));
         times->tms_cstime += static_cast<clock_t>(clock_ticks(used.system_us));
-        memory.write(GuestAddr(args[0]), std::as_bytes(std::span(&*times, 1)));
+        write_object(memory, args[0], *times);
     }
 }
 

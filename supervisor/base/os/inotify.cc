@@ -6,6 +6,8 @@
 #include <array>
 #include <cstring>
 
+#include "protocol/base/descriptor_io.h"
+
 namespace omx {
 namespace {
 

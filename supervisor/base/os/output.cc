@@ -1,7 +1,6 @@
 #include "supervisor/base/os/output.h"
 
 #include <fcntl.h>
-#include <poll.h>
 
 #include <cstdio>
 #include <system_error>
@@ -11,20 +10,6 @@
 #include "supervisor/base/options/run_options.h"
 
 namespace omx {
-
-Status write_text(int fd, std::string_view text, std::string_view failure) {
-    while (!text.empty()) {
-        auto written = write(fd, text.data(), text.size());
-        pollfd room{fd, POLLOUT, 0};
-        if (written >= 0)
-            text.remove_prefix(static_cast<size_t>(written));
-        else if (errno == EAGAIN)  // The program may have made a shared standard error non-blocking.
-            poll(&room, 1, -1);
-        else if (errno != EINTR)
-            return fail_errno(failure);
-    }
-    return {};
-}
 
 void redirect_to_null(int fd) {
     UniqueFd null(open("/dev/null", O_WRONLY | O_CLOEXEC));

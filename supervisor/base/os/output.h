@@ -1,14 +1,10 @@
 // Writing what a user has asked for, so that a failure is noticed.
 #pragma once
 #include <functional>
-#include <string_view>
 
-#include "protocol/base/result.h"
+#include "protocol/base/descriptor_io.h"
 
 namespace omx {
-
-// Writes all of `text`. The error begins with `failure`.
-Status write_text(int fd, std::string_view text, std::string_view failure);
 
 // Closes what `fd` refers to, but keeps its number valid for those that still write to it.
 void redirect_to_null(int fd);

@@ -1,7 +1,6 @@
 #include "supervisor/base/os/silent_read.h"
 
 #include <fcntl.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -38,16 +37,11 @@ MappedPiece::MappedPiece(int fd, uint64_t offset, size_t bytes) {
     size_t lead = offset % kPage;
     auto flags = flags_if_mapping_is_an_access(fd);
     if (flags) fcntl(fd, F_SETFL, *flags | O_NOATIME);
-    void* pages = mmap(nullptr, lead + bytes, PROT_READ, MAP_PRIVATE, fd, static_cast<off_t>(offset - lead));
+    pages_ = UniqueMapping(lead + bytes, PROT_READ, MAP_PRIVATE, fd, offset - lead);
     if (flags) fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) & ~O_NOATIME);
-    if (pages == MAP_FAILED) return;
-    madvise(pages, lead + bytes, MADV_SEQUENTIAL);  // a cold file is read ahead as it would be for pread
-    pages_ = View(static_cast<const std::byte*>(pages), lead + bytes);
-    bytes_ = pages_.subspan(lead);
-}
-
-MappedPiece::~MappedPiece() {
-    if (!pages_.empty()) munmap(const_cast<std::byte*>(pages_.data()), pages_.size());
+    if (!pages_) return;
+    pages_.advise(MADV_SEQUENTIAL);  // a cold file is read ahead as it would be for pread
+    bytes_ = View(pages_.data() + lead, bytes);
 }
 
 ssize_t read_silently(int fd, uint64_t offset, View mapped, Bytes& to) {

@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "protocol/base/bytes.h"
+#include "protocol/base/unique_mapping.h"
 
 namespace omx {
 
@@ -14,15 +15,13 @@ std::optional<int> flags_if_mapping_is_an_access(int fd);
 class MappedPiece {
 public:
     MappedPiece(int fd, uint64_t offset, size_t bytes);
-    ~MappedPiece();
-    MappedPiece(const MappedPiece&) = delete;
-    MappedPiece& operator=(const MappedPiece&) = delete;
 
     // Empty if it cannot be mapped or reaches beyond the end of the file. Touch it only under touch_mapped.
     View bytes() const { return bytes_; }
 
 private:
-    View pages_, bytes_;
+    UniqueMapping pages_;
+    View bytes_;
 };
 
 // Fills `to` from `mapped`, which shows `fd` at `offset`. If that is empty or the file has shrunk, it is a pread, with

@@ -35,8 +35,7 @@ bool TraceeMemory::is_served(GuestAddr at, size_t bytes) const {
 size_t TraceeMemory::read(GuestAddr from, std::span<std::byte> out) {
     if (!is_served(from, out.size())) return ProcessMemory::read(from, out);
     auto read = ask_on_thread(thread_, [tid = thread_, from, size = out.size()] {
-        ProcessMemory memory;
-        memory.through(tid);
+        ProcessMemory memory(tid);
         std::string bytes(size, '\0');
         bytes.resize(memory.read(from, std::as_writable_bytes(std::span(bytes))));
         return bytes;

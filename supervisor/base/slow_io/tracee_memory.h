@@ -7,7 +7,7 @@ namespace omx {
 
 class TraceeMemory : public ProcessMemory {
 public:
-    explicit TraceeMemory(HomeTid tid) : thread_(tid) { through(tid); }
+    explicit TraceeMemory(HomeTid tid) : ProcessMemory(tid), thread_(tid) {}
 
     size_t read(GuestAddr from, std::span<std::byte> out) override;
     size_t write(GuestAddr to, View in) override;

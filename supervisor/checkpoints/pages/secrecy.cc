@@ -6,9 +6,9 @@
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "protocol/base/child_process.h"
 #include "protocol/base/unique_fd.h"
 
 namespace omx {
@@ -36,10 +36,7 @@ bool is_closed_within(const std::string& user_namespace, HomeTid tid) {
     UniqueFd space(open(user_namespace.c_str(), O_RDONLY | O_CLOEXEC));
     auto child = static_cast<pid_t>(syscall(SYS_clone, CLONE_FILES | CLONE_UNTRACED, 0, 0, 0, 0));
     if (child == 0) _exit(setns(space.get(), CLONE_NEWUSER) == 0 && is_closed_without_privilege(tid) ? 1 : 0);
-    int status = 0;
-    while (child > 0 && waitpid(child, &status, __WALL) < 0 && errno == EINTR) {
-    }
-    return child < 0 || status != 0;
+    return child < 0 || reap_child(child) != 0;
 }
 
 bool is_undumpable(HomeTid tid) {

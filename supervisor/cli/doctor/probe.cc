@@ -1,8 +1,7 @@
 #include "supervisor/cli/doctor/probe.h"
-#include "protocol/base/unique_fd.h"
+#include "protocol/base/child_process.h"
 #include <array>
 #include <cstring>
-#include <fcntl.h>
 #include <fmt/core.h>
 #include <poll.h>
 #include <signal.h>
@@ -56,10 +55,15 @@ Finding missing(std::string why, std::string remedy) {
     return {Finding::State::missing, std::move(why), std::move(remedy)};
 }
 
+Finding run_in_child(Finding (*run)()) {
+    auto answer = ask_child([&] { return encode(run()); });
+    return answer ? decode(answer->text) : missing(answer.error().what, "");
+}
+
 Finding run_isolated(const Probe& probe) {
-    int ends[2];
-    if (pipe2(ends, O_CLOEXEC) != 0) return missing(std::strerror(errno), "");
-    UniqueFd in(ends[0]), out(ends[1]);
+    auto pipe = make_pipe();
+    if (!pipe) return missing(pipe.error().what, "");
+    auto& [in, out] = *pipe;
     pid_t child = fork();
     if (child < 0) return missing(fmt::format("fork: {}", std::strerror(errno)), "");
     if (child == 0) {

@@ -30,6 +30,7 @@ std::span<const Probe> tracing_probes();       // seccomp, ptrace, other process
 std::span<const Probe> comfort_probes();       // what makes it faster or roomier
 Finding examine_c_library();                   // one of those
 
+Finding run_in_child(Finding (*run)());
 // In a forked child, with a time limit; all the child started is killed with it.
 Finding run_isolated(const Probe&);
 

@@ -1,8 +1,8 @@
 // Takes the steps a session takes on a node, with the node's own code (remote/daemon/main/sandbox.h), and says which one fails.
 #include "loader/vdso/node_vdso.h"
+#include "protocol/base/child_process.h"
 #include "protocol/base/unique_fd.h"
 #include "remote/daemon/main/sandbox.h"
-#include "supervisor/links/node/greeting.h"
 #include "supervisor/cli/doctor/probe.h"
 #include <cstdlib>
 #include <fcntl.h>
@@ -27,22 +27,9 @@ std::string namespace_remedy() {
 // What `inside` finds as pid 1 of a session's namespaces. It may stay in there: the probe's process ends anyhow.
 Finding in_session(Finding (*inside)()) {
     if (auto made = unshare_namespaces(); !made) return missing(made.error().what, namespace_remedy());
-    int ends[2];
-    if (pipe(ends) != 0) return missing("pipe", "");
-    pid_t first = fork();
-    if (first < 0) return missing("can't fork into the new pid namespace", namespace_remedy());
-    if (first == 0) {
-        auto f = inside();
-        auto text = fmt::format("{}{}{}{}", static_cast<int>(f.state), f.detail, '\0', f.remedy);
-        _exit(write(ends[1], text.data(), text.size()) < 0);
-    }
-    close(ends[1]);
-    std::string text(4096, '\0');
-    auto n = read(ends[0], text.data(), text.size());
-    if (n <= 1) return missing("the first process of the namespaces died", "");
-    text.resize(static_cast<size_t>(n));
-    auto middle = text.find('\0');
-    return {static_cast<Finding::State>(text[0] - '0'), text.substr(1, middle - 1), text.substr(middle + 1)};
+    auto finding = run_in_child(inside);
+    if (finding.state == Finding::State::missing && finding.remedy.empty()) finding.remedy = namespace_remedy();
+    return finding;
 }
 
 Finding user_namespaces() {
@@ -91,14 +78,8 @@ Finding time_namespace() {
         clock_gettime(CLOCK_MONOTONIC, &here);
         if (write(offsets->get(), kDay.data(), kDay.size()) != static_cast<ssize_t>(kDay.size()))
             return missing("its clocks can't be set", remedy);
-        int ends[2];
-        if (pipe(ends) != 0) return missing("pipe", "");
-        if (fork() == 0) {
-            clock_gettime(CLOCK_MONOTONIC, &there);
-            _exit(write(ends[1], &there, sizeof there) < 0);
-        }
-        close(ends[1]);
-        if (read(ends[0], &there, sizeof there) != sizeof there || there.tv_sec - here.tv_sec < 86400)
+        auto answer = ask_child([&] { return std::to_string(clock_gettime(CLOCK_MONOTONIC, &there) == 0 ? there.tv_sec : 0); });
+        if (!answer || std::atoll(answer->text.c_str()) - here.tv_sec < 86400)
             return missing("a child's clock is not what was set", remedy);
         return found(node_vdso().pieces.empty() ? "yes; the vDSO can't be moved: clocks cost a system call"
                                                 : "yes, and the vDSO can be moved");

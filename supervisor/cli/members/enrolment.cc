@@ -1,10 +1,8 @@
 #include "supervisor/cli/members/enrolment.h"
 
-#include <fcntl.h>
-#include <sys/wait.h>
-
 #include <algorithm>
 
+#include "protocol/base/child_process.h"
 #include "protocol/base/stderr.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/machine_directory.h"
@@ -82,22 +80,12 @@ Result<Admission> found_cluster(const KeyStore& store, const std::string& name) 
 
 Status join_with_token(const KeyStore& store, const std::vector<std::string>& members, const std::string& token,
                        const std::string& name, const std::vector<std::string>& options) {
-    int ends[2];
-    if (pipe2(ends, O_CLOEXEC) != 0) return fail_errno("pipe");
-    UniqueFd reader(ends[0]), writer(ends[1]);
-    pid_t child = fork();
-    if (child < 0) return fail_errno("can't make another process");
-    if (child == 0) {
+    auto answer = OMX_VALUE(ask_child([&] {
         auto joined = join_here(store, members, token, name, options);
-        auto word = joined ? std::string(1, kGateAccepts) : kGateRefuses + joined.error().what;
-        _exit(write(writer.get(), word.data(), word.size()) < 0);
-    }
-    writer.reset();
-    std::array<char, 4096> word{};
-    auto got = read(reader.get(), word.data(), word.size());
-    waitpid(child, nullptr, 0);
-    if (got <= 0) return fail("the process that was to join has died");
-    return word[0] == kGateAccepts ? Status() : fail(std::string(word.data() + 1, static_cast<size_t>(got - 1)));
+        return joined ? std::string(1, kGateAccepts) : kGateRefuses + joined.error().what;
+    }));
+    if (answer.text.empty()) return fail("the process that was to join has died");
+    return answer.text[0] == kGateAccepts ? Status() : fail(answer.text.substr(1));
 }
 
 bool has_another_machines_key(const KeyStore& store) {

@@ -16,6 +16,7 @@
 #include "loader/os/task_status.h"
 #include "policy/files/policy_files.h"
 #include "policy/programs.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
 #include "supervisor/links/control/asking.h"
@@ -193,9 +194,9 @@ int attach_to_balancer(AttachOptions o) {
     balancing.daemon = daemon_socket_name();
     if (auto daemon = connect_to_daemon(balancing.daemon); !daemon)
         return failed("attach: neither --to nor $OMXSUP_ON names a node, and " + daemon.error().what);
-    int ends[2];
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0) return failed(fail_errno("socketpair").error().what);
-    UniqueFd ours(ends[0]), theirs(ends[1]);
+    auto ends = make_socket_pair(SOCK_STREAM);
+    if (!ends) return failed(ends.error().what);
+    auto& [ours, theirs] = *ends;
     balancing.tie = theirs.get();
     auto supervisor = start_supervisor(o.job, [&](Features) { return hold_all(pid, o.family); }, SupervisorMemory::copy);
     if (!supervisor) return failed(supervisor.error().what);

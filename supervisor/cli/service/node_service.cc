@@ -82,7 +82,7 @@ Result<std::string> start_detached(ServiceKind kind, const Words& command, const
     auto news = end_of_log(log);
     // Root's environment is not for the service's account to read.
     std::array<char*, 1> empty{};
-    auto pid = spawn(command, "/dev/null", kind == ServiceKind::system ? empty.data() : environ);
+    auto pid = spawn_detached(command, SpawnRequest::kNull, kind == ServiceKind::system ? empty.data() : environ);
     if (!pid) return std::unexpected(pid.error());
     auto process = watch_process(*pid);
     if (await_node(process.get()))

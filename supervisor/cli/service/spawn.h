@@ -1,18 +1,13 @@
 // Runs the system's tools, and starts a node that outlives us.
 #pragma once
-#include <sys/types.h>
-
-#include <string>
-#include <vector>
-
-#include "protocol/base/result.h"
+#include "protocol/base/child_process.h"
 
 namespace omx {
 
 using Words = std::vector<std::string>;
 
-// In a session of its own, with none of our descriptors and signal settings. `output` is a path.
-Result<pid_t> spawn(Words, const char* output, char* const* environment);
+// In a session of its own, with none of our descriptors and signal settings.
+Result<pid_t> spawn_detached(Words, int output, char* const* environment);
 
 struct CommandOutcome {
     bool has_succeeded = false;

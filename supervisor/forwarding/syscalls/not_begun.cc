@@ -10,8 +10,8 @@
 #include <sys/sysmacros.h>
 
 #include <cstring>
-#include <fstream>
 
+#include "loader/os/cpu_usage.h"
 #include "loader/os/task_status.h"
 #include "loader/os/local_files.h"
 #include "protocol/base/kernel_abi.h"
@@ -43,13 +43,10 @@ short waits_for(uint32_t nr, const CallArgs& args) {
 
 // Children, and none of them has anything to tell.
 bool has_silent_children(HomePid pid) {
-    bool any = false;
-    for (auto tid : tasks_of(pid)) {
-        std::ifstream children(fmt::format("/proc/{}/task/{}/children", pid.value, tid.value));
-        for (pid_t child = 0; children >> child; any = true)
-            if (char state = TaskStatus(HomePid(child)).state(); state == 'Z' || state == 'T') return false;
-    }
-    return any;
+    auto children = children_of(pid);
+    for (auto child : children)
+        if (char state = TaskStatus(child).state(); state == 'Z' || state == 'T') return false;
+    return !children.empty();
 }
 }  // namespace
 

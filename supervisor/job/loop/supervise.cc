@@ -13,7 +13,9 @@
 
 #include "loader/image/hard_limits.h"
 #include "loader/tracing/bare_call.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/descriptor_limit.h"
+#include "protocol/base/unique_mapping.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/tunnel_address.h"
 #include "remote/base/debug.h"
@@ -48,21 +50,11 @@ struct Descriptors {
     }
 };
 
-Status make_pipe(UniqueFd& read_end, UniqueFd& write_end) {
-    int fds[2];
-    if (pipe2(fds, O_CLOEXEC) != 0) return fail_errno("pipe");
-    read_end.reset(fds[0]);
-    write_end.reset(fds[1]);
-    return {};
-}
-
 // ---- the supervisor's side ----
 
 // The embedded node is a child of the supervisor, not of the command.
 Result<std::unique_ptr<Channel>> start_local_node(const RunOptions& o, int messages) {
-    int pair[2];
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) return fail_errno("socketpair");
-    UniqueFd ours(pair[0]), theirs(pair[1]);
+    auto [ours, theirs] = OMX_VALUE(make_socket_pair(SOCK_STREAM));
     pid_t pid = fork();
     if (pid < 0) return fail_errno("fork");
     if (pid == 0) {
@@ -237,23 +229,6 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
 
 // ---- the side of who starts it ----
 
-class Stack {
-public:
-    static constexpr size_t kBytes = 8 << 20;      // as a process has it usually
-    Stack() : at_(mmap(nullptr, kBytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK, -1, 0)) {}
-    ~Stack() {
-        if (at_ != MAP_FAILED) munmap(at_, kBytes);
-    }
-    Stack(const Stack&) = delete;
-    Stack& operator=(const Stack&) = delete;
-    bool valid() const { return at_ != MAP_FAILED; }
-    void* top() const { return static_cast<std::byte*>(at_) + kBytes; }
-    void leave_to_supervisor() { at_ = MAP_FAILED; }
-
-private:
-    void* at_;
-};
-
 // What a supervisor finds in the memory in which it begins: that of who starts it, or a copy. Who starts it waits until
 // all here has been used.
 struct Start {
@@ -372,21 +347,22 @@ int member_main() {
 }
 
 Result<HomePid> start_supervisor(const RunOptions& o, const TakeHold& hold, SupervisorMemory memory, UniqueFd messages) {
-    Descriptors d;
-    OMX_TRY(make_pipe(d.go_read, d.go_write));
-    OMX_TRY(make_pipe(d.word_read, d.word_write));
+    auto go = OMX_VALUE(make_pipe());
+    auto word = OMX_VALUE(make_pipe());
+    Descriptors d{std::move(go.reader), std::move(go.writer), std::move(word.reader), std::move(word.writer)};
     d.messages = messages ? std::move(messages) : UniqueFd(fcntl(2, F_DUPFD_CLOEXEC, 3));
     OMX_TRY(open_outputs(o, d));
-    Stack stack;
-    if (!stack.valid()) return fail_errno("no memory for a stack");
-    Start start{o, hold, d.numbers(), stack.top()};
+    constexpr size_t kStackBytes = 8 << 20;      // as a process has it usually
+    auto stack = UniqueMapping::anonymous(kStackBytes, MAP_PRIVATE | MAP_NORESERVE | MAP_STACK);
+    if (!stack) return fail_errno("no memory for a stack");
+    Start start{o, hold, d.numbers(), stack.data() + kStackBytes};
     // Else our exec would clear the C library's note of our number, which is the supervisor's too (set_tid_address(2)). Its locks take
     // a 0 there for their own, and are broken for a fork of it, which has another.
     if (memory == SupervisorMemory::ours) bare_call(SYS_set_tid_address, 0);
     OMX_TRY(make_supervisor(start, memory));
     d.go_read.reset();
     d.word_write.reset();
-    if (memory == SupervisorMemory::ours) stack.leave_to_supervisor();     // also one that has said why it ends is on it still
+    if (memory == SupervisorMemory::ours) stack.release();     // also one that has said why it ends is on it still
     return wait_until_held(d);
 }
 

@@ -5,7 +5,7 @@
 
 #include <algorithm>
 
-#include "loader/os/dynamic_names.h"
+#include "loader/os/elf_reader.h"
 #include "loader/os/local_files.h"
 #include "loader/procfs/maps.h"
 #include "loader/tracing/tracee.h"
@@ -17,7 +17,7 @@ namespace omx {
 namespace {
 
 bool names_libuv(int executable) {
-    return among_dynamic_names(executable, [](std::string_view names) {
+    return ElfReader(executable).among_dynamic_names([](std::string_view names) {
         return std::ranges::any_of(
             std::array{"libuv.so", "libnode.so", "libjulia", "uv_replace_allocator"},
             [&](std::string_view name) { return memmem(names.data(), names.size(), name.data(), name.size()); });

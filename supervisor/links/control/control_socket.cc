@@ -10,6 +10,7 @@
 #include <sstream>
 
 #include "loader/os/cpu_usage.h"
+#include "loader/os/task_status.h"
 
 namespace omx {
 namespace {
@@ -92,11 +93,7 @@ Result<ControlConnection> connect_to_supervisor(pid_t supervisor) {
 }
 
 std::optional<ProcessUsers> users_of(HomePid pid) {
-    constexpr std::string_view kField = "\nUid:";
-    auto status = read_proc_file(fmt::format("/proc/{}/status", pid.value));
-    auto at = status.find(kField);
-    if (at == std::string::npos) return std::nullopt;
-    std::istringstream ids(status.substr(at + kField.size()));
+    std::istringstream ids{std::string(TaskStatus(pid).field("Uid"))};
     ProcessUsers users;
     return ids >> users.real >> users.effective ? std::optional(users) : std::nullopt;
 }

@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 
 #include "loader/os/task_status.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/present.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
@@ -15,12 +16,6 @@ namespace {
 
 constexpr int kGroupPatienceMs = 1000;
 constexpr const char* kLeaderHasEnded = "the first supervisor of its job has ended";
-
-Result<std::pair<UniqueFd, UniqueFd>> socket_pair(int type) {
-    std::array<int, 2> ends{};
-    if (socketpair(AF_UNIX, type | SOCK_CLOEXEC, 0, ends.data()) < 0) return fail_errno("socketpair");
-    return std::pair(UniqueFd(ends[0]), UniqueFd(ends[1]));
-}
 
 struct ConnectionLabel {
     SupervisorId to = kLeader;
@@ -72,8 +67,8 @@ uint32_t SupervisorGroup::raise_most_cpus(uint32_t cpus) {
 Result<GroupSetup> SupervisorGroup::add_member() {
     if (!table_) OMX_TRY(found());
     if (!table_) return fail(kLeaderHasEnded);
-    auto ends = socket_pair(SOCK_STREAM | SOCK_NONBLOCK);
-    auto door = ends ? socket_pair(SOCK_SEQPACKET) : std::unexpected(ends.error());
+    auto ends = make_socket_pair(SOCK_STREAM | SOCK_NONBLOCK);
+    auto door = ends ? make_socket_pair(SOCK_SEQPACKET) : std::unexpected(ends.error());
     if (!door) return std::unexpected(door.error());
     GroupSetup setup{.table = duplicate(table_->fd()),
                      .door = std::move(door->second),
@@ -95,8 +90,8 @@ void SupervisorGroup::open_channel(SupervisorId id, UniqueFd socket, UniqueFd do
 }
 
 Result<PeerConnection> SupervisorGroup::connect(SupervisorId to, HomePid pid) {
-    auto stream = socket_pair(SOCK_STREAM | SOCK_NONBLOCK);
-    auto parcels = stream ? socket_pair(SOCK_SEQPACKET) : std::unexpected(stream.error());
+    auto stream = make_socket_pair(SOCK_STREAM | SOCK_NONBLOCK);
+    auto parcels = stream ? make_socket_pair(SOCK_SEQPACKET) : std::unexpected(stream.error());
     if (!parcels) return std::unexpected(parcels.error());
     OMX_TRY(pass_connection(to, pid, {std::move(stream->second), std::move(parcels->second)}));
     return PeerConnection{std::move(stream->first), std::move(parcels->first)};

@@ -9,9 +9,6 @@ constexpr int kConnectMs = 5000, kHelloMs = 10000;
 // The code of start_supervisor's error if the node could not be reached, or refused the job.
 constexpr int kNodeDoesNotGreet = EHOSTDOWN;
 
-// Of a file of /proc; empty if there is none.
-std::string first_line(const char* path);
-
 // Connects without a greeting, and checks whose node it is (node_trust.h).
 Result<UniqueFd> connect_to_node(const std::string& address, int timeout_ms = kConnectMs);
 // The same; `own_user_only` also insists that it is a process of our user on this machine.

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <fmt/ranges.h>
 #include <poll.h>
-#include <spawn.h>
 #include <sys/sendfile.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
@@ -13,6 +12,7 @@
 #include <csignal>
 #include <random>
 
+#include "protocol/base/child_process.h"
 #include "protocol/base/text.h"
 #include "protocol/security/sha256.h"
 #include "protocol/transport/hang_up.h"
@@ -80,27 +80,17 @@ Status SshSession::connect(std::string_view place, const SshOptions& options, co
 }
 
 Status SshSession::start(const std::vector<std::string>& command) {
-    int stream[2], messages[2];
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, stream) != 0) return fail_errno("socketpair");
-    UniqueFd its_stream(stream[1]);
-    stream_.reset(stream[0]);
-    if (pipe2(messages, O_CLOEXEC) != 0) return fail_errno("pipe");
-    UniqueFd its_messages(messages[1]);
-    messages_.reset(messages[0]);
+    UniqueFd its_stream;
+    std::tie(stream_, its_stream) = OMX_VALUE(make_socket_pair(SOCK_STREAM));
+    auto messages = OMX_VALUE(make_pipe());
+    messages_ = std::move(messages.reader);
     fcntl(stream_.get(), F_SETFL, O_NONBLOCK);
     said_.clear();
-    posix_spawn_file_actions_t actions;
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_adddup2(&actions, its_stream.get(), STDIN_FILENO);
-    posix_spawn_file_actions_adddup2(&actions, its_stream.get(), STDOUT_FILENO);
-    posix_spawn_file_actions_adddup2(&actions, its_messages.get(), STDERR_FILENO);
-    std::vector<char*> words(command.size() + 1);
-    for (size_t i = 0; i < command.size(); i++) words[i] = const_cast<char*>(command[i].c_str());
-    int error = posix_spawnp(&pid_, command.at(0).c_str(), &actions, nullptr, words.data(), environ);
-    posix_spawn_file_actions_destroy(&actions);
-    if (error) pid_ = 0;
-    if (error == ENOENT) return fail("there is no ssh in $PATH; install OpenSSH's client");
-    return error ? fail_errno("can't start ssh", error) : Status();
+    auto pid = spawn({command, {its_stream.get(), its_stream.get(), messages.writer.get()}});
+    pid_ = pid.value_or(0);
+    if (pid) return {};
+    if (pid.error().code == ENOENT) return fail("there is no ssh in $PATH; install OpenSSH's client");
+    return fail_errno("can't start ssh", pid.error().code);
 }
 
 Status SshSession::log_in(const SshLogin& login) {

@@ -11,6 +11,7 @@
 #include <csignal>
 #include <deque>
 
+#include "protocol/base/descriptor_io.h"
 #include "protocol/transport/hang_up.h"
 #include "protocol/transport/link.h"
 #include "protocol/transport/pump.h"
@@ -155,10 +156,8 @@ struct Opening {
 Result<std::string> begin_login(const std::string& place, unsigned patience_s, Opening& opening) {
     OMX_TRY(ssh_command(place, {}));
     uint64_t number = 0;
-    int ends[2];
     if (getrandom(&number, sizeof number, 0) != sizeof number) return fail_errno("getrandom");
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) return fail_errno("socketpair");
-    UniqueFd ours(ends[0]), theirs(ends[1]);
+    auto [ours, theirs] = OMX_VALUE(make_socket_pair());
     auto id = fmt::format("{:0{}x}", number, kTunnelIdDigits);
     pid_t between = fork();
     if (between < 0) return fail_errno("can't make a process for ssh");

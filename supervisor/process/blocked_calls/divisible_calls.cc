@@ -12,16 +12,10 @@
 namespace omx {
 
 namespace {
-template <class Record>
-bool read_record(uint64_t address, Record& record, GuestMemory& memory) {
-    auto bytes = std::as_writable_bytes(std::span(&record, 1));
-    return memory.read(GuestAddr(address), bytes) == bytes.size();
-}
-
 // Descriptors go with the first bytes. Other ancillary data applies to all of them.
 bool sends_only_descriptors(const msghdr& message, GuestMemory& memory) {
     cmsghdr first{};
-    return read_record(reinterpret_cast<uint64_t>(message.msg_control), first, memory) &&
+    return read_object(memory, reinterpret_cast<uint64_t>(message.msg_control), first) &&
            first.cmsg_level == SOL_SOCKET && first.cmsg_type == SCM_RIGHTS &&
            CMSG_ALIGN(first.cmsg_len) >= message.msg_controllen;
 }
@@ -55,7 +49,7 @@ bool is_indivisible(HomePid pid, HomeTid tid, const BlockedCall& call) {
 std::optional<msghdr> divisible_message(uint64_t nr, const CallArgs& args, GuestMemory& memory) {
     if (args[2] & (MSG_OOB | MSG_PEEK | MSG_FASTOPEN | MSG_ZEROCOPY)) return std::nullopt;
     msghdr message{};
-    if (!read_record(args[1], message, memory)) return std::nullopt;
+    if (!read_object(memory, args[1], message)) return std::nullopt;
     // The first part of a receive overwrites the length of the control buffer, so only its address tells of one.
     bool is_divisible =
         nr == SYS_recvmsg ? !message.msg_control : !message.msg_controllen || sends_only_descriptors(message, memory);

@@ -81,10 +81,8 @@ std::optional<TimeOut> time_out_of(uint64_t nr) {
 // The address of a relative time-out, or 0.
 uint64_t time_out_of_ring(const user_regs_struct& r, GuestMemory& memory) {
     constexpr uint64_t kHasArguments = 1 << 3, kAbsolute = 1 << 5, kRegistered = 1 << 6, kTimeOutOffset = 16;
-    uint64_t address = 0;
-    if ((r.r10 & (kHasArguments | kAbsolute | kRegistered)) == kHasArguments)
-        memory.read(GuestAddr(r.r8 + kTimeOutOffset), std::as_writable_bytes(std::span(&address, 1)));
-    return address;
+    if ((r.r10 & (kHasArguments | kAbsolute | kRegistered)) != kHasArguments) return 0;
+    return read_at<uint64_t>(memory, r.r8 + kTimeOutOffset).value_or(0);
 }
 
 // nullopt: for ever, or longer than anybody waits.
@@ -95,8 +93,7 @@ std::optional<nanoseconds> time_given(const TimeOut& limit, const user_regs_stru
     auto ms = static_cast<int32_t>(value);
     if (!limit.in_memory) return ms < 0 ? std::nullopt : std::optional<nanoseconds>(milliseconds(ms));
     timespec time{};
-    if (!value || memory.read(GuestAddr(value), std::as_writable_bytes(std::span(&time, 1))) != sizeof time)
-        return std::nullopt;
+    if (!value || !read_object(memory, value, time)) return std::nullopt;
     if (time.tv_sec < 0 || time.tv_sec > longest) return std::nullopt;
     return seconds(time.tv_sec) + nanoseconds(time.tv_nsec);
 }
@@ -130,9 +127,7 @@ uint16_t as_if_begun_anew(uint16_t interrupted) {
 
 bool stands_at_system_call(const user_regs_struct& r, GuestMemory& memory) {
     constexpr uint16_t kCall = 0x050f;
-    uint16_t code = 0;
-    auto bytes = std::as_writable_bytes(std::span(&code, 1));
-    return memory.read(GuestAddr(r.rip), bytes) == bytes.size() && code == kCall;
+    return read_at<uint16_t>(memory, r.rip) == kCall;
 }
 
 void put_back_in_call(user_regs_struct& r, GuestMemory& memory) {

@@ -7,11 +7,12 @@
 #include <sys/sysmacros.h>
 
 #include <algorithm>
-#include <fstream>
 
 #include "loader/image/image_check.h"
 #include "loader/image/thread_state.h"
+#include "loader/os/cpu_usage.h"
 #include "loader/os/mount_kinds.h"
+#include "loader/os/proc_fields.h"
 #include "supervisor/process/blocked_calls/divisible_calls.h"
 #include "supervisor/process/blocked_calls/socket_waits.h"
 
@@ -27,10 +28,8 @@ bool takes_all(HomePid pid, int number, bool reads) {
     if (reads) return S_ISCHR(file.st_mode) && major(file.st_rdev) == kMemoryDevices;
     if (!S_ISFIFO(file.st_mode) && !S_ISSOCK(file.st_mode) && !S_ISCHR(file.st_mode)) return false;
     if (S_ISSOCK(file.st_mode) && !is_whole_stream(pid, number)) return false;
-    std::ifstream info(fmt::format("/proc/{}/fdinfo/{}", pid.value, number));
-    for (std::string name; info >> name;)
-        if (unsigned flags; name == "flags:" && info >> std::oct >> flags) return !(flags & O_NONBLOCK);
-    return false;
+    auto flags = field_number(read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid.value, number)), "flags", 8);
+    return flags && !(*flags & O_NONBLOCK);
 }
 
 std::vector<iovec> pieces_at(uint64_t address, uint64_t count, ProcessMemory& memory) {

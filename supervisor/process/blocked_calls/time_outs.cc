@@ -59,8 +59,7 @@ std::optional<RelativeTimeOut> relative_time_out(HomeTid tid, uint64_t nr, const
     auto argument = timespec_argument(nr);
     if (!argument) return socket_time_out(tid, nr, args);
     timespec time{};
-    auto bytes = std::as_writable_bytes(std::span(&time, 1));
-    if (!args[*argument] || memory.read(GuestAddr(args[*argument]), bytes) != bytes.size()) return std::nullopt;
+    if (!args[*argument] || !read_object(memory, args[*argument], time)) return std::nullopt;
     constexpr int64_t kBillion = 1'000'000'000;  // So many seconds are as good as for ever.
     if (time.tv_sec < 0 || time.tv_sec > kBillion || time.tv_nsec < 0 || time.tv_nsec >= kBillion) return std::nullopt;
     return RelativeTimeOut{.length = seconds(time.tv_sec) + nanoseconds(time.tv_nsec), .argument = argument};

@@ -87,8 +87,7 @@ std::optional<steady_clock::time_point> leave_wait_frame(user_regs_struct& regs,
     uint64_t call = behind ? regs.rip - kCallBytes : regs.rip;
     if (!is_wait_code(memory, polls ? call - OMX_WAIT_POLL_CALL : call)) return std::nullopt;
     WaitFrame frame;
-    if (memory.read(GuestAddr(regs.rsp), std::as_writable_bytes(std::span(&frame, 1))) != sizeof frame)
-        return std::nullopt;
+    if (!read_object(memory, regs.rsp, frame)) return std::nullopt;
     nr = frame.nr;
     std::tie(regs.rdi, regs.rsi, regs.rdx, regs.r10) = std::tuple_cat(frame.args);
     regs.rip = behind ? frame.return_to : frame.return_to - kCallBytes;

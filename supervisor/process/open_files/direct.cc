@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <limits.h>
-#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -83,20 +82,9 @@ bool may_run_calls_directly() {
     return getrlimit(RLIMIT_FSIZE, &file_size) == 0 && file_size.rlim_cur == RLIM_INFINITY;
 }
 
-OwnArena::OwnArena() {
-    void* p = mmap(nullptr, kKept, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    kept_ = p == MAP_FAILED ? nullptr : static_cast<std::byte*>(p);
-}
-
-OwnArena::~OwnArena() {
-    reset();
-    if (kept_) munmap(kept_, kKept);
-}
-
 void OwnArena::reset() {
     used_ = 0;
     unusual = false;
-    for (auto [p, n] : more_) munmap(p, n);
     more_.clear();
 }
 
@@ -104,15 +92,11 @@ Arena::Piece OwnArena::allocate(size_t bytes, size_t alignment) {
     size_t at = (used_ + alignment - 1) / alignment * alignment;
     if (kept_ && at + bytes <= kKept) {
         used_ = at + bytes;
-        return {kept_ + at, DeputyAddr(reinterpret_cast<uint64_t>(kept_ + at))};
+        return {kept_.data() + at, DeputyAddr(reinterpret_cast<uint64_t>(kept_.data() + at))};
     }
-    void* p = mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    if (p == MAP_FAILED) {
-        unusual = true;
-        return {};
-    }
-    more_.emplace_back(p, bytes);
-    return {static_cast<std::byte*>(p), DeputyAddr(reinterpret_cast<uint64_t>(p))};
+    auto* more = more_.emplace_back(UniqueMapping::anonymous(bytes)).data();
+    unusual |= !more;
+    return {more, DeputyAddr(reinterpret_cast<uint64_t>(more))};
 }
 
 bool has_our_rights(HomePid pid) {

@@ -10,6 +10,7 @@
 #include <memory>
 #include <optional>
 
+#include "protocol/base/unique_mapping.h"
 #include "protocol/syscalls/marshal.h"
 
 namespace omx {
@@ -20,8 +21,6 @@ bool may_run_calls_directly();
 // Lays buffers out in our own memory. Anything unusual (a guard page is needed) makes the call the deputy's.
 class OwnArena : public Arena {
 public:
-    OwnArena();
-    ~OwnArena() override;
     Piece allocate(size_t bytes, size_t alignment) override;
     Piece allocate_before_guard(size_t) override {
         unusual = true;
@@ -37,9 +36,9 @@ public:
 
 private:
     static constexpr size_t kKept = 4 << 20;
-    std::byte* kept_;
+    UniqueMapping kept_ = UniqueMapping::anonymous(kKept, MAP_PRIVATE | MAP_NORESERVE);
     size_t used_ = 0;
-    std::vector<std::pair<void*, size_t>> more_;
+    std::vector<UniqueMapping> more_;
 };
 
 // Whether the kernel would make no difference between a process of home and us when one of us makes a call on a

@@ -72,16 +72,11 @@ std::unique_ptr<SlotMemory> SlotMemory::load(Parcel& parcel) {
 // As many again. Those that we have stay where they are, and room for all that there could be is more than `ulimit -v` may allow.
 bool SlotMemory::map_more() {
     size_t have = ours_.size(), more = std::max<size_t>(have, 1);
-    void* p = mmap(nullptr, more * OMX_SLOT_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE, memfd_.get(),
-                   static_cast<off_t>(have * OMX_SLOT_BYTES));
-    for (size_t i = 0; p != MAP_FAILED && i < more; i++) ours_.push_back(static_cast<std::byte*>(p) + i * OMX_SLOT_BYTES);
-    return p != MAP_FAILED;
-}
-
-SlotMemory::~SlotMemory() {
-    for (size_t have = 0; have < ours_.size(); have += std::max<size_t>(have, 1))
-        munmap(ours_[have], std::max<size_t>(have, 1) * OMX_SLOT_BYTES);
-    if (kept_.ours) munmap(kept_.ours, kept_.bytes);
+    UniqueMapping slots(more * OMX_SLOT_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE, memfd_.get(), have * OMX_SLOT_BYTES);
+    if (!slots) return false;
+    for (size_t i = 0; i < more; i++) ours_.push_back(slots.data() + i * OMX_SLOT_BYTES);
+    slot_mappings_.push_back(std::move(slots));
+    return true;
 }
 
 std::optional<unsigned> SlotMemory::take_slot() {
@@ -109,27 +104,20 @@ SlotMemory::Big SlotMemory::take_big(uint64_t bytes) {
         big_size_ = offset + bytes;
         if (ftruncate(memfd_.get(), static_cast<off_t>(OMX_BIG_OFFSET + big_size_)) != 0) return {};
     }
-    if (!kept_.ours && offset == 0 && bytes <= kKeptBigBytes) {
-        void* p = mmap(nullptr, kKeptBigBytes, PROT_READ | PROT_WRITE, MAP_SHARED, memfd_.get(), OMX_BIG_OFFSET);
-        if (p != MAP_FAILED) kept_ = {0, kKeptBigBytes, static_cast<std::byte*>(p)};
-    }
-    Big big{offset, bytes, nullptr};
-    if (kept_.ours && offset + bytes <= kept_.bytes) {
-        big.ours = kept_.ours + offset;
-    } else {
-        void* p = mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, memfd_.get(),
-                       static_cast<off_t>(OMX_BIG_OFFSET + offset));
-        if (p == MAP_FAILED) return {};
-        big.ours = static_cast<std::byte*>(p);
+    if (!kept_ && offset == 0 && bytes <= kKeptBigBytes) kept_ = UniqueMapping::shared(memfd_.get(), kKeptBigBytes, OMX_BIG_OFFSET);
+    bool is_kept = kept_ && offset + bytes <= kept_.size();
+    if (!is_kept) {
+        auto own = UniqueMapping::shared(memfd_.get(), bytes, OMX_BIG_OFFSET + offset);
+        if (!own) return {};
+        big_mappings_[offset] = std::move(own);
     }
     big_used_[offset] = bytes;
-    return big;
+    return {offset, bytes, is_kept ? kept_.data() + offset : big_mappings_[offset].data()};
 }
 
 void SlotMemory::give_back(const Big& big) {
     big_used_.erase(big.offset);
-    if (kept_.ours && big.ours >= kept_.ours && big.ours < kept_.ours + kept_.bytes) return;
-    munmap(big.ours, big.bytes);
+    if (!big_mappings_.erase(big.offset)) return;
     // What one huge call needed must not stay with an idle guest.
     fallocate(memfd_.get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, static_cast<off_t>(OMX_BIG_OFFSET + big.offset),
               static_cast<off_t>(big.bytes));

@@ -10,6 +10,7 @@
 #include "loader/image/image.h"
 #include "protocol/syscalls/marshal.h"
 #include "protocol/base/unique_fd.h"
+#include "protocol/base/unique_mapping.h"
 #include "supervisor/process/parasite/deputy_area.h"
 #include "supervisor/process/parasite/slot.h"
 
@@ -25,8 +26,6 @@ public:
     // For a deputy without calls. Null if its memory cannot be mapped.
     void save(Parcel&) const;
     static std::unique_ptr<SlotMemory> load(Parcel&);
-    ~SlotMemory();
-    SlotMemory(const SlotMemory&) = delete;
 
     Slot& slot(unsigned index) { return *reinterpret_cast<Slot*>(ours_.at(index)); }
     std::byte* slot_data(unsigned index) { return ours_.at(index) + OMX_PAGE; }
@@ -55,12 +54,14 @@ private:
     explicit SlotMemory(UniqueFd memfd) : memfd_(std::move(memfd)) {}
     bool map_more();
     UniqueFd memfd_;
+    std::vector<UniqueMapping> slot_mappings_;
     std::vector<std::byte*> ours_;           // where we have each slot
     std::vector<bool> used_{true};
     DeputyArea slots_there_{OMX_SLOTS_BASE, OMX_SLOT_BYTES}, big_there_{OMX_BIG_BASE, OMX_PAGE};
     uint64_t big_size_ = OMX_PAGE;           // in the memfd
     std::map<uint64_t, uint64_t> big_used_;  // offset -> bytes
-    Big kept_{};  // mapping of the first pages, kept between calls: no page faults in a loop of big reads
+    std::map<uint64_t, UniqueMapping> big_mappings_;  // By offset, for those that lie beyond `kept_`.
+    UniqueMapping kept_;  // of the first pages, kept between calls: no page faults in a loop of big reads
 };
 
 // Lays out one call's buffers: in the slot's data area while they fit, else in the big area.

@@ -1,4 +1,4 @@
-#include "loader/os/dynamic_names.h"
+#include "loader/os/elf_reader.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/os/task_status.h"
@@ -104,7 +104,7 @@ std::string bound_to_home(HomePid pid) {
 
 SanitizerKind sanitizer_of(int executable) {
     auto kind = SanitizerKind::none;
-    among_dynamic_names(executable, [&](std::string_view names) {
+    ElfReader(executable).among_dynamic_names([&](std::string_view names) {
         kind = std::max(kind, sanitizer_named(names));
         return kind == SanitizerKind::wide_shadow;
     });
@@ -113,7 +113,7 @@ SanitizerKind sanitizer_of(int executable) {
 
 bool sets_affinity(int executable) {
     constexpr std::string_view kInEachName = "_setaffinity";
-    return among_dynamic_names(executable, [&](std::string_view names) {
+    return ElfReader(executable).among_dynamic_names([&](std::string_view names) {
         return memmem(names.data(), names.size(), kInEachName.data(), kInEachName.size()) != nullptr;
     });
 }
@@ -137,8 +137,7 @@ SanitizerKind LeakCheckers::in(int executable) {
 static std::string strings_in(HomePid pid, AddressRange range) {
     constexpr uint64_t most = 8 << 20;                      // the kernel takes no more
     std::string text(1 + std::min(range.end - std::min(range.start, range.end), most), '\0');
-    ProcessMemory memory;
-    memory.through(HomeTid(pid.value));
+    ProcessMemory memory{HomeTid(pid.value)};
     memory.read(GuestAddr(range.start), std::as_writable_bytes(std::span(text)).subspan(1));
     return text;
 }

@@ -8,7 +8,7 @@
 #include <filesystem>
 
 #include "loader/os/cpu_usage.h"
-#include "loader/os/dynamic_names.h"
+#include "loader/os/elf_reader.h"
 #include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"
 #include "loader/procfs/maps.h"
@@ -23,7 +23,7 @@ std::string_view file_name_of(std::string_view path) { return path.substr(path.r
 
 // The linker lets names share their ends, so only the end of one is certain.
 bool names_any(int file, std::span<const std::string_view> endings) {
-    return among_dynamic_names(file, [&](std::string_view names) {
+    return ElfReader(file).among_dynamic_names([&](std::string_view names) {
         return std::ranges::any_of(endings, [&](auto ending) { return names.contains(ending); });
     });
 }

@@ -10,12 +10,12 @@
 #include <algorithm>
 #include <atomic>
 #include <cstring>
-#include <fstream>
 
 #include "loader/os/task_status.h"
 #include "supervisor/process/blocked_calls/divisible_calls.h"
 #include "supervisor/process/records/new_program.h"
 #include "loader/tracing/tracee.h"
+#include "protocol/base/descriptor_io.h"
 
 namespace omx {
 
@@ -99,11 +99,7 @@ std::optional<std::string> why_not_to_be_traced(HomePid pid) {
 
 }  // namespace
 
-int ptrace_scope() {
-    int scope = 0;
-    std::ifstream("/proc/sys/kernel/yama/ptrace_scope") >> scope;
-    return scope;
-}
+int ptrace_scope() { return static_cast<int>(kernel_setting("/proc/sys/kernel/yama/ptrace_scope", 0)); }
 
 // Each thread by itself; those that are made meanwhile by one that is held already are held from the start.
 Status hold_running(HeldProcess& held) {

@@ -6,8 +6,8 @@
 
 #include "loader/image/image_check.h"
 #include "loader/os/address_gaps.h"
+#include "loader/os/elf_reader.h"
 #include "supervisor/process/tripwires/layout.h"
-#include "supervisor/process/tripwires/loaded_symbols.h"
 #include "supervisor/process/tripwires/prologue.h"
 
 extern "C" const std::byte omx_tripwire_start[], omx_tripwire_end[];
@@ -27,22 +27,21 @@ bool memory_holds(ProcessMemory& memory, uint64_t at, View expected) {
     return memory.read(GuestAddr(at), found) == found.size() && std::ranges::equal(found, expected);
 }
 
-std::optional<uint64_t> find_body(ProcessMemory& memory, const LoadedSymbols& symbols, std::string_view name) {
+std::optional<uint64_t> find_body(ProcessMemory& memory, uint64_t library, std::string_view name) {
     constexpr uint32_t kEndbr64 = 0xfa1e0ff3;
     uint32_t first = 0;
-    auto at = symbols.function(name);
-    if (!at || !read_object(memory, *at, first)) return std::nullopt;
-    return first == kEndbr64 ? *at + sizeof first : *at;
+    auto offset = ElfReader(memory, library).symbol(name, STT_FUNC);
+    if (!offset || !read_object(memory, library + *offset, first)) return std::nullopt;
+    return library + *offset + (first == kEndbr64 ? sizeof first : 0);
 }
 
 // Gives the places for the jumps, or none.
 std::vector<uint64_t> find_functions(ProcessMemory& memory, uint64_t base) {
-    const LoadedSymbols symbols(memory, base);
     // Before 2.34, libpthread has a read of its own.
-    if (!symbols.function("pthread_create")) return {};
+    if (!find_body(memory, base, "pthread_create")) return {};
     std::vector<uint64_t> functions;
     for (const auto* name : kFunctions) {
-        auto at = find_body(memory, symbols, name);
+        auto at = find_body(memory, base, name);
         if (!at) return {};
         functions.push_back(*at);
     }
@@ -184,7 +183,7 @@ bool LibcPatch::plan_writes(ProcessMemory& memory, const std::vector<uint64_t>& 
 // In glibc 2.34 it makes the call itself. It gets the jump to read that it has in 2.36.
 bool LibcPatch::plan_fortified_read(ProcessMemory& memory, uint64_t libc, uint64_t read) {
     std::array<std::byte, 16> code{};
-    auto body = find_body(memory, LoadedSymbols(memory, libc), "__read_chk");
+    auto body = find_body(memory, libc, "__read_chk");
     if (!body || !read_object(memory, *body, code)) return false;
     auto own = find_own_read(code);
     if (!own) return true;

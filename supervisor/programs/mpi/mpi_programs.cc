@@ -22,8 +22,7 @@ bool is_alone(const InitialStack& stack) {
 
 void change_stack(HomePid pid, const std::function<void(InitialStack&)>& change) {
     const HomeTid tid(pid.value);
-    ProcessMemory memory;
-    memory.through(tid);
+    ProcessMemory memory(tid);
     auto stack = changeable_stack_of(tid, memory);
     if (!stack) return;
     change(*stack);

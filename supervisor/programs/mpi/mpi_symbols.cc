@@ -5,13 +5,13 @@
 #include <cstring>
 #include <ranges>
 
-#include "loader/os/dynamic_names.h"
+#include "loader/os/elf_reader.h"
 
 namespace omx {
 namespace {
 
 bool has_name_with(int executable, std::initializer_list<std::string_view> parts) {
-    return among_dynamic_names(executable, [&](std::string_view names) {
+    return ElfReader(executable).among_dynamic_names([&](std::string_view names) {
         return std::ranges::any_of(
             parts, [&](auto part) { return memmem(names.data(), names.size(), part.data(), part.size()); });
     });
@@ -40,7 +40,8 @@ bool makes_all_mpi_calls_itself(int executable) {
         if (!name.contains(".so")) return name == "dlopen" || name == "dlsym";
         return std::ranges::none_of(kRuntimes, [&](const char* each) { return name.starts_with(each); });
     };
-    return has_name_with(executable, {"libmpi"}) && !among_dynamic_names(executable, [&](std::string_view names) {
+    return has_name_with(executable, {"libmpi"}) &&
+           !ElfReader(executable).among_dynamic_names([&](std::string_view names) {
                return std::ranges::any_of(std::views::split(names, '\0'), is_other_code);
            });
 }

@@ -27,8 +27,7 @@ Status fill_and_enforce(InjectedCalls& calls, HomePid pid, int ruleset, const Co
 Status restrict_process(InjectedCalls& calls, HomePid pid, const Confinement& wanted, HandledAccess handled) {
     OMX_TRY(calls.make("prctl", SYS_prctl, PR_SET_NO_NEW_PRIVS, 1));
     if (!handled.files) return {};
-    ProcessMemory memory;
-    memory.through(HomeTid(pid.value));
+    ProcessMemory memory{HomeTid(pid.value)};
     auto at = calls.stack() - sizeof handled;
     if (!write_object(memory, at, handled)) return fail("its stack can't be written");
     auto ruleset = calls.make("landlock_create_ruleset", SYS_landlock_create_ruleset, at, sizeof handled);

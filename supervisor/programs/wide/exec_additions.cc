@@ -37,8 +37,7 @@ Result<int> make_memory_file(InjectedCalls& calls, HomeTid tid, std::string_view
     // The path stays in the list of libraries, where a debugger would take a low number for a descriptor of its own.
     constexpr uint64_t kLowestNumber = 200;
     constexpr std::array<char, 16> kName{"omxsup-wide"};
-    ProcessMemory memory;
-    memory.through(tid);
+    ProcessMemory memory(tid);
     auto name = calls.stack() - sizeof kName;
     if (!write_object(memory, name, kName)) return fail("its stack can't be written");
     auto made = calls.make("memfd_create", SYS_memfd_create, name, MFD_CLOEXEC);

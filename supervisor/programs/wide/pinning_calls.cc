@@ -1,44 +1,18 @@
 #include "supervisor/programs/wide/pinning_calls.h"
 
-#include <elf.h>
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/mman.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <cstring>
 
-#include "loader/os/local_files.h"
+#include "loader/os/elf_reader.h"
 #include "loader/procfs/maps.h"
+#include "remote/process/records/guest_process_memory.h"
 
 namespace omx {
 namespace {
 
 constexpr std::string_view kCallNumber("\xcb\0\0\0", 4);
-
-// It is empty unless all of them can be read.
-template <class T>
-std::vector<T> records_at(int file, uint64_t offset, size_t count) {
-    std::vector<T> records(count);
-    const size_t bytes = count * sizeof(T);
-    if (pread(file, records.data(), bytes, static_cast<off_t>(offset)) != static_cast<ssize_t>(bytes)) records.clear();
-    return records;
-}
-
-// An executable segment may also hold data, such as a program that this one unpacks, so only sections will do.
-Elf64_Shdr text_of_static_program(int file) {
-    const auto headers = records_at<Elf64_Ehdr>(file, 0, 1);
-    if (headers.empty()) return {};
-    const auto& header = headers.front();
-    if (memcmp(&header, ELFMAG, SELFMAG) != 0 || header.e_ident[EI_CLASS] != ELFCLASS64) return {};
-    if (std::ranges::count(records_at<Elf64_Phdr>(file, header.e_phoff, header.e_phnum), PT_INTERP,
-                           &Elf64_Phdr::p_type))
-        return {};
-    for (const auto& section : records_at<Elf64_Shdr>(file, header.e_shoff, header.e_shnum))
-        if ((section.sh_flags & SHF_EXECINSTR) && header.e_entry - section.sh_addr < section.sh_size) return section;
-    return {};
-}
 
 // Assembly code can put one even among instructions. The magic number alone also occurs in the code of dlopen.
 bool embeds_program(std::string_view code) {
@@ -67,10 +41,13 @@ std::string_view setup_of_pinning_call(std::string_view code) {
 FileOffsets pinning_calls_in(int executable) {
     // The C library is linked last, and its code is smaller than this.
     constexpr uint64_t kMostLibraryBytes = 2 << 20;
-    const auto section = text_of_static_program(executable);
+    const ElfReader program(executable);
+    if (program.segment(PT_INTERP)) return {};
+    // An executable segment may also hold data, such as a program that this one unpacks, so only sections will do.
+    const auto section = program.section_of_entry_point().value_or(Elf64_Shdr{});
     const auto bytes = std::min(section.sh_size, kMostLibraryBytes),
                start = section.sh_offset + section.sh_size - bytes;
-    const auto read = records_at<char>(executable, start, bytes);
+    const auto read = program.records<char>(start, bytes);
     const std::string_view code(read.data(), read.size());
     if (embeds_program(code)) return {};
     FileOffsets calls;
@@ -93,12 +70,12 @@ std::vector<uint64_t> code_addresses_of(HomePid pid, const FileOffsets& offsets)
 }
 
 void copy_pages_of_pinning_calls(HomePid pid, const FileOffsets& calls) {
-    if (calls.empty()) return;
-    const UniqueFd memory(open(fmt::format("/proc/{}/mem", pid.value).c_str(), O_RDWR | O_CLOEXEC));
+    ProcessMemory memory{HomeTid(pid.value)};
     for (auto address : code_addresses_of(pid, calls)) {
-        const auto code = records_at<char>(memory.get(), address, kLongestPinningCall);
-        if (setup_of_pinning_call({code.data(), code.size()}).empty()) return;
-        if (pwrite(memory.get(), code.data(), code.size(), static_cast<off_t>(address)) < 0) return;
+        std::array<char, kLongestPinningCall> code{};
+        const auto bytes = memory.read_forced(GuestAddr(address), object_bytes(code));
+        if (setup_of_pinning_call({code.data(), bytes}).empty()) return;
+        if (!memory.write_forced(GuestAddr(address), object_bytes(code))) return;
     }
 }
 

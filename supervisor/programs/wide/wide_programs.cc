@@ -52,8 +52,7 @@ struct WidePrograms::Needs {
 JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, const Judgement& judged, JobPolicy::AfterExec stop) {
     if (judged.hold == Hold::exec_again || judged.hold == Hold::let_go) return stop;
     HomeTid tid(p.pid.value);
-    ProcessMemory memory;
-    memory.through(tid);
+    ProcessMemory memory(tid);
     auto stack = changeable_stack_of(tid, memory);
     const bool was_wide = p.steering.is_wide;
     const bool has_variable = stack && !stack->variable(kCpusVariable).value_or("").empty();

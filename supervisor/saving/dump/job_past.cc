@@ -3,10 +3,10 @@
 #include <sched.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
-#include <sys/wait.h>
 
 #include "loader/dump/held_files.h"
 #include "loader/os/cpu_usage.h"
+#include "protocol/base/child_process.h"
 #include "protocol/security/hex.h"
 #include "supervisor/saving/dump/process_census.h"
 #include "supervisor/saving/file/file_digests.h"
@@ -26,23 +26,12 @@ std::optional<JobPast> past_kept_by(HomePid init) {
 
 // Only a process inside the namespace can learn that. 0 if none can get there.
 pid_t next_pid_beside(HomePid init) {
-    std::array<int, 2> ends{};
-    if (pipe(ends.data()) < 0) return 0;
-    UniqueFd from(ends[0]), to(ends[1]), pidfd(static_cast<int>(syscall(SYS_pidfd_open, init.value, 0)));
-    pid_t next = 0, child = fork();
-    if (child == 0) {
-        if (setns(pidfd.get(), CLONE_NEWPID) < 0 && setns(pidfd.get(), CLONE_NEWUSER | CLONE_NEWPID) < 0) _exit(1);
-        if (fork() == 0) {
-            next = getpid();
-            std::ignore = write(to.get(), &next, sizeof next);
-        }
-        wait(nullptr);
-        _exit(0);
-    }
-    to.reset();
-    std::ignore = read(from.get(), &next, sizeof next);
-    if (child > 0) waitpid(child, nullptr, 0);
-    return next;
+    const UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, init.value, 0)));
+    auto answer = ask_child([&]() -> std::string {
+        if (setns(pidfd.get(), CLONE_NEWPID) < 0 && setns(pidfd.get(), CLONE_NEWUSER | CLONE_NEWPID) < 0) return "";
+        return ask_child([] { return std::to_string(getpid()); }).value_or(ChildAnswer()).text;
+    });
+    return answer ? std::atoi(answer->text.c_str()) : 0;
 }
 
 }  // namespace

@@ -17,6 +17,7 @@
 #include <sstream>
 
 #include "loader/os/cpu_usage.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/saving/dump/process_census.h"
 
@@ -90,9 +91,7 @@ Result<SavedPipe> read_pipe(int any_end, int reader) {
     int capacity = fcntl(any_end, F_GETPIPE_SZ), bytes = 0;
     SavedPipe pipe{.capacity = static_cast<uint32_t>(capacity)};
     if (reader < 0 || ioctl(reader, FIONREAD, &bytes) < 0 || bytes == 0) return pipe;
-    std::array<int, 2> ends{};
-    if (pipe2(ends.data(), O_CLOEXEC | O_NONBLOCK) < 0) return fail_errno("a pipe that cannot be copied");
-    UniqueFd from(ends[0]), to(ends[1]);
+    auto [from, to] = OMX_VALUE(make_pipe(O_NONBLOCK));
     fcntl(to.get(), F_SETPIPE_SZ, capacity);
     auto size = static_cast<size_t>(bytes);
     pipe.content.bytes.resize(size);
@@ -104,9 +103,7 @@ Result<SavedPipe> read_pipe(int any_end, int reader) {
 }
 
 bool is_at_its_end(int reader) {
-    std::array<int, 2> ends{-1, -1};
-    std::ignore = pipe2(ends.data(), O_CLOEXEC);
-    UniqueFd from(ends[0]), to(ends[1]);
+    auto [from, to] = make_pipe().value_or(PipeEnds());
     return tee(reader, to.get(), 1, SPLICE_F_NONBLOCK) == 0;
 }
 

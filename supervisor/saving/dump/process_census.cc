@@ -60,15 +60,6 @@ HomePid restored_init_of(HomePid pid) {
     return {};
 }
 
-std::string_view field_in(std::string_view text, std::string_view field) {
-    auto label = fmt::format("\n{}:", field);
-    auto at = text.starts_with(label.substr(1)) ? label.size() - 1 : text.find(label);
-    if (at == std::string_view::npos) return {};
-    auto rest = text.substr(text.find(':', at - 1) + 1);
-    rest = rest.substr(0, rest.find('\n'));
-    return rest.substr(std::min(rest.size(), rest.find_first_not_of(" \t")));
-}
-
 // Of several numbers it gives the last, which for an id is the one that the process sees.
 uint64_t number_in(std::string_view text, std::string_view field, int base) {
     auto words = field_in(text, field);

@@ -2,6 +2,7 @@
 #pragma once
 #include <set>
 
+#include "loader/os/proc_fields.h"
 #include "supervisor/saving/file/saved_job.h"
 
 namespace omx {
@@ -31,8 +32,6 @@ HomePid restored_init_of(HomePid);
 
 // "process 12 (make): TEXT"
 std::unexpected<Error> refusal_about(pid_t home_pid, std::string_view text);
-// The words behind `field:` in a file of /proc.
-std::string_view field_in(std::string_view text, std::string_view field);
 uint64_t number_in(std::string_view text, std::string_view field, int base = 10);
 
 }  // namespace omx

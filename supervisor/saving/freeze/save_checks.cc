@@ -3,6 +3,7 @@
 #include <sys/socket.h>
 
 #include "loader/os/task_status.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/security/hex.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/os/self_spawn.h"
@@ -31,12 +32,10 @@ bool has_locked_memory(std::string_view status) {
 
 Result<UniqueFd> spawn_saver(const JobSetup& setup, SaverOrder::Task task, const StandardStreams& streams,
                              std::array<int, 2> more) {
-    std::array<int, 2> ends{};
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) < 0) return fail(std::strerror(errno));
-    UniqueFd ours(ends[0]), theirs(ends[1]);
+    auto [ours, theirs] = OMX_VALUE(make_socket_pair());
     SaverOrder order{task, setup.identity, RawText(setup.saves.file), setup.saves.includes_secrets, streams};
     OMX_TRY(spawn_self(kSaverArgument, to_bytes(order), std::array{theirs.get(), more[0], more[1]}));
-    return ours;
+    return std::move(ours);
 }
 
 SaveChecks::SaveChecks(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table,

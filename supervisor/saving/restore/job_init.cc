@@ -1,6 +1,5 @@
 #include "supervisor/saving/restore/job_init.h"
 
-#include <fcntl.h>
 #include <poll.h>
 #include <sched.h>
 #include <sys/mman.h>
@@ -14,12 +13,11 @@
 #include <algorithm>
 #include <random>
 
-#include "loader/os/cpu_usage.h"
 #include "loader/os/task_status.h"
 #include "loader/restore/restore.h"
 #include "loader/tracing/tracee.h"
+#include "protocol/base/child_process.h"
 #include "protocol/security/hex.h"
-#include "supervisor/base/os/output.h"
 #include "supervisor/base/os/terminal.h"
 #include "supervisor/process/open_files/pid_view.h"
 #include "supervisor/saving/dump/job_past.h"
@@ -48,31 +46,16 @@ struct InitSetup {
     CapabilitySets capabilities{};
     bool shows_progress = owns_terminal();
     pid_t command = getpid();
-    pid_t pid_max = static_cast<pid_t>(std::strtol(read_proc_file(kPidMaxFile).c_str(), nullptr, 10));
+    pid_t pid_max = static_cast<pid_t>(kernel_setting(kPidMaxFile, 0));
 };
-
-Status write_proc_file(const char* path, const std::string& text) {
-    UniqueFd file(open(path, O_WRONLY | O_CLOEXEC));
-    return file ? write_text(file.get(), text, path) : fail_errno(path);
-}
-
-void close_all_but(std::vector<int> kept) {
-    std::ranges::sort(kept);
-    unsigned next = 0;
-    for (int fd : kept) {
-        if (std::cmp_greater(fd, next)) close_range(next, static_cast<unsigned>(fd) - 1, 0);
-        next = static_cast<unsigned>(fd) + 1;
-    }
-    close_range(next, ~0U, 0);
-}
 
 // CLOCK_MONOTONIC goes on from where it was, and CLOCK_BOOTTIME counts the time in between, as after a suspend.
 Result<JobClocks> enter_namespaces(const InitSetup& setup, const SavedMachine& then) {
     constexpr int64_t kSecond = 1'000'000'000;
     if (setup.has_user_namespace) {
-        OMX_TRY(write_proc_file("/proc/self/setgroups", "deny"));
-        OMX_TRY(write_proc_file("/proc/self/uid_map", fmt::format("{0} {0} 1", setup.user)));
-        OMX_TRY(write_proc_file("/proc/self/gid_map", fmt::format("{0} {0} 1", setup.group)));
+        OMX_TRY(write_text_file("/proc/self/setgroups", "deny"));
+        OMX_TRY(write_text_file("/proc/self/uid_map", fmt::format("{0} {0} 1", setup.user)));
+        OMX_TRY(write_text_file("/proc/self/gid_map", fmt::format("{0} {0} 1", setup.group)));
     }
     if (mount(nullptr, "/", nullptr, MS_REC | MS_SLAVE, nullptr) < 0 ||
         mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, nullptr) < 0)
@@ -87,7 +70,7 @@ Result<JobClocks> enter_namespaces(const InitSetup& setup, const SavedMachine& t
         int64_t rest = (ns % kSecond + kSecond) % kSecond;
         return fmt::format("{} {} {}\n", clock, (ns - rest) / kSecond, rest);
     };
-    OMX_TRY(write_proc_file("/proc/self/timens_offsets", line("monotonic", own_monotonic + clocks.monotonic_ns) +
+    OMX_TRY(write_text_file("/proc/self/timens_offsets", line("monotonic", own_monotonic + clocks.monotonic_ns) +
                                                              line("boottime", own_boottime + clocks.boottime_ns)));
     return clocks;
 }
@@ -132,9 +115,7 @@ bool reap_children(pid_t root, int statuses, int how) {
 
 // The stand-in makes the seed, which waits until it has been seized.
 Status start_seed(const InitSetup& setup, const SavedJob& job, const TreePlan& plan) {
-    std::array<int, 2> ends{};
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends.data()) < 0) return fail_errno("a socket pair");
-    UniqueFd ours(ends[0]), theirs(ends[1]);
+    auto [ours, theirs] = OMX_VALUE(make_socket_pair(SOCK_STREAM));
     char word = 0;
     OMX_TRY(choose_next_id(plan.stand_in));
     pid_t stand_in = fork();
@@ -145,7 +126,7 @@ Status start_seed(const InitSetup& setup, const SavedJob& job, const TreePlan& p
             if (write(theirs.get(), &word, 1) != 1 || read(theirs.get(), &word, 1) != 1) _exit(1);
             become_seed(setup, job);
         }
-        close_all_but({setup.statuses});
+        std::ignore = close_descriptors_except({setup.statuses});
         reap_children(job.root, setup.statuses, 0);
         _exit(0);
     }
@@ -159,7 +140,7 @@ Status start_seed(const InitSetup& setup, const SavedJob& job, const TreePlan& p
 // Returns the job's past with the range of pids that begins now.
 JobPast begin_fresh_pids(const InitSetup& setup, const SavedJob& job, const TreePlan& plan) {
     // Since Linux 6.14 the namespace has a limit of its own, but nodes have only been asked for the machine's.
-    if (plan.highest_id < setup.pid_max) std::ignore = write_proc_file(kPidMaxFile, std::to_string(setup.pid_max));
+    if (plan.highest_id < setup.pid_max) std::ignore = write_text_file(kPidMaxFile, std::to_string(setup.pid_max));
     auto past = job.notes.past;
     if (!past.began_ns) past.began_ns = job.machine.realtime_ns;
     auto used = past.pids;
@@ -197,7 +178,7 @@ Result<BuildReport> build_job(const InitSetup& setup, SaveReader& reader, Unique
     auto body = to_bytes(report ? *report : BuildReport{RawText(report.error().what)});
     prctl(PR_SET_PDEATHSIG, 0);
     std::ignore = chdir("/");
-    close_all_but({setup.lifeline, setup.statuses, setup.sign, past ? past.get() : setup.sign});
+    std::ignore = close_descriptors_except({setup.lifeline, setup.statuses, setup.sign, past.get()});
     if (!write_text(setup.lifeline, {reinterpret_cast<const char*>(body.data()), body.size()}, "") || !report) _exit(1);
     shutdown(setup.lifeline, SHUT_WR);
     std::array<pollfd, 2> events{
@@ -227,27 +208,23 @@ Status JobInit::check_namespaces() {
     InitSetup setup;
     pid_t pid = fork_init(setup);
     if (pid == 0) _exit(enter_namespaces(setup, describe_machine()) && choose_next_id(2) ? 0 : 1);
-    int status = 0;
-    if (pid > 0) waitpid(pid, &status, 0);
-    return pid > 0 && status == 0 ? Status() : fail("this machine does not allow the namespaces that a restore needs");
+    return pid > 0 && reap_child(pid) == 0 ? Status()
+                                           : fail("this machine does not allow the namespaces that a restore needs");
 }
 
 Result<JobInit> JobInit::start(SaveReader& reader, UniqueFd sign) {
-    std::array<int, 2> lifeline{}, statuses{};
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, lifeline.data()) < 0 ||
-        pipe2(statuses.data(), O_CLOEXEC) < 0)
-        return fail_errno("a pipe");
+    auto [ours, its] = OMX_VALUE(make_socket_pair(SOCK_STREAM));
+    auto statuses = OMX_VALUE(make_pipe());
     JobInit init;
-    init.lifeline_.reset(lifeline[0]), init.statuses_.reset(statuses[0]);
-    InitSetup setup{lifeline[1], statuses[1], sign.get()};
+    init.lifeline_ = std::move(ours);
+    init.statuses_ = std::move(statuses.reader);
+    InitSetup setup{its.get(), statuses.writer.get(), sign.get()};
     pid_t pid = fork_init(setup);
     if (pid == 0) run_init(setup, reader);
     if (pid < 0) return fail_errno("the job cannot get its namespaces (see `omxsup doctor`)");
-    close(setup.lifeline), close(setup.statuses);
-    Bytes body, part(1 << 16);
-    for (ssize_t got = 0; (got = read(init.lifeline_.get(), part.data(), part.size())) > 0;)
-        body.insert(body.end(), part.begin(), part.begin() + got);
-    auto report = from_bytes<BuildReport>(body);
+    its.reset();
+    const auto body = read_to_end(init.lifeline_.get()).value_or("");
+    auto report = from_bytes<BuildReport>(std::as_bytes(std::span(body)));
     if (!report || !report->error.bytes.empty()) {
         waitpid(pid, nullptr, 0);
         return fail(report ? report->error.text() : "its init has died; is there enough memory?");
