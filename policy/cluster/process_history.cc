@@ -34,14 +34,6 @@ void follow_growth(ProcessRecord& record, const ProcessReport& report, double no
     record.growth += static_cast<float>((rate - record.growth) * (1 - std::exp(-interval_s / kGrowthLagS)));
 }
 
-// A supervisor of release 0.2 does not tell the next one what the process has met.
-void keep_suspects(const ProcessReport& old, ProcessReport& report) {
-    constexpr size_t kMaxSuspects = 16;
-    for (const auto& features : old.suspects)
-        if (!std::ranges::count(report.suspects, features)) report.suspects.push_back(features);
-    report.suspects.resize(std::min(report.suspects.size(), kMaxSuspects));
-}
-
 void follow_stay(ProcessRecord& record, const ProcessReport& report, double now) {
     constexpr double kLongestIntervalS = 2;
     const auto& usage = report.usage;
@@ -64,7 +56,6 @@ void take(ProcessRecord& record, ProcessReport report, double now) {
     bool same_program = report.program == old.program, same_place = report.node == old.node;
     follow_growth(record, report, now);
     follow_stay(record, report, now);
-    if (same_program) keep_suspects(old, report);
     if (!report.measured) {
         report.usage = old.usage;
         report.memory_bytes = std::max(report.memory_bytes, old.memory_bytes);

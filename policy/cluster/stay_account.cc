@@ -61,7 +61,7 @@ void StayAccount::settle(const Site& home, const Site& node) {
     // time.
     float estimate_s = std::min(least_wait_s(open.calls, open.bytes, node), open.thread_s) +
                        least_wait_s(open.childrens_calls, 0, node);
-    // The estimate is a lower bound. It covers a thread that waits while another computes, and jobs of release 0.3.
+    // The estimate is a lower bound. It covers a thread that waits while another computes.
     float waiting_s = std::max(open.link_s - computing_s, estimate_s + open.traps * kTrapS / share_of(node));
     starved_s_ +=
         open.runnable_s - 2 * (computing_s + waiting_s) - (open.runnable_s < open.seconds ? open.seconds / 2 : 0);

@@ -19,6 +19,9 @@ constexpr size_t kMaxTextBytes = 1024;
 // Measurements are never negative, and this bound keeps their sums and products finite.
 constexpr float kMaxMeasure = 1e15F;
 
+// Keeps the number of a message that no supported release sends. It does not decode.
+using Retired = std::monostate;
+
 template <class T>
 concept HasFields = requires(T& value) { value.visit_fields(nullptr); };
 
@@ -79,6 +82,8 @@ void get(Reader& in, T& value) {
         if (value.size() > kMaxTextBytes) in.refuse();
     } else if constexpr (std::is_same_v<T, View>) {
         value = in.bytes();
+    } else if constexpr (std::is_same_v<T, Retired>) {
+        in.refuse();
     } else if constexpr (std::is_same_v<T, bool>) {
         value = in.get<uint8_t>() != 0;
     } else {

@@ -3,7 +3,6 @@
 #include "protocol/base/result.h"
 #include "protocol/cluster/node_control.h"
 #include "protocol/cluster/placement_rules.h"
-#include "protocol/cluster/slot_messages.h"
 #include "protocol/cluster/task_messages.h"
 #include "protocol/wire/frames.h"
 
@@ -47,26 +46,6 @@ struct Report {
     OMX_FIELDS(processes)
 };
 
-// Only jobs of release 0.2 send this and ProgramEnded. The daemon ignores both.
-struct ProgramStarted {
-    ProcessReport process;
-    std::string key;
-    OMX_FIELDS(process, key)
-};
-
-struct ProgramEnded {
-    int32_t pid = 0;
-    ProgramRun run;
-    OMX_FIELDS(pid, run)
-};
-
-// Only jobs of release 0.3 send this, for a slot of a former daemon. It is ignored.
-struct TaskPlaced {
-    ProcessReport process;
-    float expected_s = 0, gain_s = 0, cost_s = 0;
-    OMX_FIELDS(process, expected_s, gain_s, cost_s)
-};
-
 // Daemon to supervisor.
 struct Proposal {
     uint64_t move = 0;
@@ -108,7 +87,7 @@ struct NodeRow {
     std::string unusable;        // Empty: it can take guests from here.
     bool needs_consent = false;  // It is unusable only for jobs without --allow-richer-cpus.
     uint32_t total_mib = 0;
-    std::string version;  // Not sent, because older commands would refuse it. See `add_versions`.
+    std::string version;  // It travels in a VersionList. See `add_versions`.
     OMX_FIELDS(name, address, is_home, cpus, guests, free_mib, speed, load, outside, age_s, unusable, needs_consent,
                total_mib)
 };
@@ -118,7 +97,7 @@ struct NodeList {
     OMX_FIELDS(nodes)
 };
 
-// Answered by a VersionList. A daemon before release 0.4 closes the connection.
+// Answered by a VersionList.
 struct VersionsQuery {
     OMX_FIELDS()
 };
@@ -202,9 +181,10 @@ struct TrafficQuery {
 struct DaemonMessage {
     static constexpr uint16_t kVersion = 2;
     std::variant<Report, Proposal, MoveOutcome, NodesQuery, NodeList, WhyQuery, Explanation, NodeCommand, NodeStatus,
-                 MoveEvent, EventsQuery, EventList, ProgramStarted, ProgramEnded, DataTraffic, TrafficQuery,
-                 SlotRequest, SlotGrant, TaskPlaced, MembersQuery, MemberList, ProtectionReport, DaemonGreeting,
-                 TaskNews, TaskVerdict, ReportDetails, HomeReason, GuestNote, VersionsQuery, VersionList>
+                 MoveEvent, EventsQuery, EventList, codec::Retired, codec::Retired, DataTraffic, TrafficQuery,
+                 codec::Retired, codec::Retired, codec::Retired, MembersQuery, MemberList, ProtectionReport,
+                 DaemonGreeting, TaskNews, TaskVerdict, ReportDetails, HomeReason, GuestNote, VersionsQuery,
+                 VersionList>
         body;
 
     void encode(Writer&) const;

@@ -49,7 +49,7 @@ Result<DaemonMessage> ask_daemon(const DaemonMessage&);
 Result<std::vector<NodeRow>> nodes_of_cluster(const std::string& name = daemon_socket_name());
 // Sets the version of each node for which the daemon knows it.
 void add_versions(std::vector<NodeRow>&);
-// Empty if there is no daemon, or one of release 0.2.0.
+// Empty if there is no daemon.
 std::vector<MemberRow> members_of_cluster();
 // A daemon gives its own address as it is bound. This replaces "any address" by loopback.
 std::string reachable_from_here(const std::string& address);

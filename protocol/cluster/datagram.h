@@ -105,7 +105,7 @@ struct Settlement {
     OMX_FIELDS(move, moved)
 };
 
-// The sender's release, as in "0.4.0". A daemon before that release ignores the datagram.
+// The sender's release, as in "0.4.0".
 struct VersionNote {
     std::string version;
     bool asks = false;  // For the receiver's.

@@ -55,12 +55,11 @@ struct NodeStatus {
 // A command sends one for a move that it has made, and a supervisor for a process that it has lost. The daemon sets the
 // time and the user.
 struct MoveEvent {
-    // In `to`. Then `reason` is the command line, and `error` the cause. Older releases show that as a failed move.
+    // In `to`. Then `reason` is the command line, and `error` the cause.
     static constexpr const char* kLost = "(lost)";
-    // In `to`. The process has been restored from a checkpoint. Unless that was at home, the node's name follows, and
-    // release 0.3 shows it as a move.
+    // In `to`. The process has been restored from a checkpoint. Unless that was at home, the node's name follows.
     static constexpr const char* kRecovered = "(recovered)";
-    // In the reason of such an event, and in that of the process's next reports. Release 0.3.0 says the same.
+    // In the reason of such an event, and in that of the process's next reports.
     static constexpr const char* kWasRestored = "; it was restored from ";
     int32_t pid = 0;
     std::string program, from, to, reason;
@@ -83,8 +82,7 @@ struct ProtectionReport {
     OMX_FIELDS(protected_count, oldest_s, stored_bytes, exposing_calls)
 };
 
-// From a supervisor to whoever reports its death: the job's leader, or the leader's daemon. A daemon before release 0.4
-// closes the connection.
+// From a supervisor to whoever reports its death: the job's leader, or the leader's daemon.
 struct GuestNote {
     int32_t pid = 0;
     std::string node;  // Empty: the process would no longer die with this supervisor.

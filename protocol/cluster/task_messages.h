@@ -1,4 +1,4 @@
-// What a job and its daemon say about tasks (docs/reference/tasks.md). A daemon before release 0.4 knows none of these.
+// What a job and its daemon say about tasks (docs/reference/tasks.md).
 #pragma once
 #include "protocol/cluster/placement_rules.h"
 #include "protocol/wire/frames.h"
@@ -13,7 +13,7 @@ struct ProgramRun {
     OMX_FIELDS(cpu_s, calls, bytes, memory_bytes)
 };
 
-// The daemon sends it back. An older daemon closes the connection instead.
+// The daemon sends it back, which shows that it is alive.
 struct DaemonGreeting {
     OMX_FIELDS()
 };

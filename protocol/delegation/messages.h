@@ -23,9 +23,9 @@ struct Want {
     HomeTid tid;
     uint64_t call = 0;
     bool writes = false, streams = false, reads = false;
-    bool directory = false;     // Unused. Older nodes ask for the path of a directory.
+    bool directory = false;     // Unused.
     bool is_exclusive = false;  // No other descriptor refers to the open file.
-    bool scans = false;         // Unused. Older nodes ask home to search for others.
+    bool scans = false;         // Unused.
     uint32_t ahead_bytes = 0;
     OMX_FIELDS(tid, call, writes, streams, reads, directory, is_exclusive, scans, ahead_bytes)
 };
@@ -141,7 +141,7 @@ struct Grant {
     uint64_t call = 0;
     int32_t fd = 0;
     Terms terms;
-    Digest digest{};  // Unused. A home of release 0.2.0 may send it in place of `data`.
+    Digest digest{};  // Unused.
     int64_t data_offset = 0;
     View data;  // Of an exported file, its handle.
     OMX_FIELDS(id, tid, call, fd, terms, digest, data_offset, data)
@@ -154,7 +154,7 @@ struct Data {
     OMX_FIELDS(id, offset, data)
 };
 
-// So many more bytes have been written. Only nodes of release 0.2.0 need this; others ask for a Renewal.
+// Only a home of release 0.4.0 sends this. The node ignores it.
 struct Written {
     uint64_t bytes = 0;
     OMX_FIELDS(bytes)

@@ -20,9 +20,6 @@ Bytes signed_part(const AdminOrder& order, const Secret& binding) {
 Result<std::unique_ptr<TlsChannel>> reach_for_admin(UniqueFd socket, const MemberIdentity& own, const PublicKey& node) {
     auto gate = reach_gate(std::move(socket), TlsContext::with_key(own.key, &own.admission), kForAdmin, own.cluster, {},
                            std::chrono::steady_clock::now() + kAdminPatience);
-    if (!gate && gate.error().code == kSpeaksNoTls)
-        return std::unexpected(
-            Error{"takes no orders; if it runs release 0.2, use `omxsup cluster upgrade`", kSpeaksNoTls});
     if (!gate) return std::unexpected(gate.error());
     if (gate->admission.member != node) return fail(fmt::format("has left its address to {}", gate->admission.name));
     // A node that vanishes while a command waits is noticed by TCP.

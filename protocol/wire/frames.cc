@@ -145,7 +145,6 @@ constexpr const char* name_of(FrameType type) {
     switch (type) {
         case FrameType::hello: return "hello";
         case FrameType::refuse: return "refuse";
-        case FrameType::old_names: return "old_names";
         case FrameType::names: return "names";
         case FrameType::call: return "call";
         case FrameType::reply: return "reply";
@@ -162,7 +161,6 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::mask: return "mask";
         case FrameType::ping: return "ping";
         case FrameType::pong: return "pong";
-        case FrameType::lane_ask: return "lane_ask";
         case FrameType::undo: return "undo";
         case FrameType::raise: return "raise";
         case FrameType::leave: return "leave";
@@ -193,9 +191,7 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::over: return "over";
         case FrameType::pages_ahead: return "pages_ahead";
         case FrameType::used: return "used";
-        case FrameType::neighbour: return "neighbour";
         case FrameType::neighboured: return "neighboured";
-        case FrameType::join_pages: return "join_pages";
         case FrameType::join_peer: return "join_peer";
         case FrameType::route: return "route";
         case FrameType::compressed: return "compressed";
@@ -212,7 +208,6 @@ constexpr const char* name_of(FrameType type) {
         case FrameType::stays: return "stays";
         case FrameType::held: return "held";
         case FrameType::to_come: return "to_come";
-        case FrameType::moved_on: return "moved_on";
         case FrameType::library: return "library";
         case FrameType::daemon: return "daemon";
     }
@@ -249,7 +244,7 @@ void fields(auto& a, Of<Hello> auto& f) {
     a.text("command", f.command, kMaxCommandBytes);
     a.text("boot_id", f.boot_id, kMaxNameBytes);
     a.flag("allows_richer_cpu", f.allows_richer_cpu);
-    if (f.version >= kFirstVersionWithFeatures) a(f.features);
+    a(f.features);
     if (f.features.has(Feature::has_limits)) a(f.hard_limits);
 }
 void fields(auto& a, Of<Refuse> auto& f) { a.text("reason", f.reason, kMaxReasonBytes); }
@@ -353,7 +348,6 @@ void fields(auto& a, Of<ToComeFrame> auto& f) {
     uint64_t end = 0;
     a.pid(f.pid), a.list("pages", f.pages, kMostInPlace, [&](auto& piece) { range(a, "pages", piece, end); });
 }
-void fields(auto& a, Of<NeighbourFrame> auto& f) { a.pid(f.pid), a(f.token), a.text("address", f.address, kMaxNameBytes); }
 void fields(auto& a, Of<PassedFrame> auto& f) { a.pid(f.pid), a(f.bytes); }
 void fields(auto& a, Of<ExpectedFrame> auto& f) {
     a.pid(f.pid), a.flag("has_rooms", f.has_rooms), a.flag("stop_and_copy", f.stop_and_copy);
@@ -479,7 +473,6 @@ OMX_FRAME(SharedOver, shared_over)
 OMX_FRAME(ExpectFrame, expect)
 OMX_FRAME(HeldFrame, held)
 OMX_FRAME(ToComeFrame, to_come)
-OMX_FRAME(NeighbourFrame, neighbour)
 OMX_FRAME(PassedFrame, passed)
 OMX_FRAME(ExpectedFrame, expected)
 OMX_FRAME(ArrivalFrame, arrival)

@@ -17,10 +17,10 @@ namespace omx {
 constexpr size_t kMostTold = 1024;           // calls of one thread that nobody waits for, between two that have a reply
 constexpr uint32_t kMaxFrameBytes = 64u << 20;     // bounds what is allocated before a frame is understood
 
+// Numbers that are missing here may have been used by earlier releases. New frames get higher ones.
 enum class FrameType : uint16_t {
     hello = 1,        // both ways, first
     refuse = 2,       // node -> home, instead of hello: one sentence why; the link then closes
-    old_names = 3,   // home -> node: a home of release 0.2.0 sends these, and the node ignores them
     call = 10,        // node -> home: a guest's system call (body: protocol/syscalls/marshal.h)
     reply = 11,       // home -> node: its answer
     image = 12,       // home -> node: take in this process (first launch, or after a successful exec)
@@ -36,7 +36,6 @@ enum class FrameType : uint16_t {
     mask = 22,        // node -> home: the thread's signal mask changed natively (it is in a handler)
     ping = 23,        // both ways, answered by pong with the same body; tests and latency measurements
     pong = 24,
-    lane_ask = 25,    // node -> home: a node of release 0.2.0 asks for a further connection, and gets no answer
     undo = 28,        // node -> home: a clone could not be made here: its half at home goes, unseen
     raise = 29,       // node -> home: a timer that the node keeps has run out: its signal (body as of signal)
     leave = 30,       // node -> home: this guest stands still and wants to come home
@@ -65,14 +64,11 @@ enum class FrameType : uint16_t {
     pages_ahead = 57, // both ways, bulk: as pages, while it still runs where it comes from
     stays = 59,       // home -> node: who was to come home can't, and goes on there (body as of kill)
     used = 58,        // both ways: CPU time that a process, or a child of one, has used on nodes
-    neighbour = 60,   // home -> node: an older home asks for a plain connection between nodes, and gets none
     neighboured = 61, // node -> home: there is a peer link for the guest's pages, or can't be (body as of expected)
-    join_pages = 62,  // node -> node: an older node begins a plain connection so, and is turned away
     passed = 63,      // node -> home: so many bytes have gone over the peer link
     ending = 64,      // node -> home: it is to end, and waits until this job has left it
     held = 65,        // both ways, to where it comes from: these pages of it are here already, from an earlier journey
     to_come = 66,     // both ways: for these pages it is going to stand still: make them now; answered by expected
-    moved_on = 67,    // home -> node: as over. Only releases up to 0.3 send it
     evict = 69,       // node -> home: this guest has to leave, for any place that has room
     delegation = 71,  // both ways: messages about descriptors that the node serves (protocol/delegation/messages.h)
     mapping = 72,     // both ways: messages about shared mappings (protocol/delegation/mapping_messages.h)
@@ -151,7 +147,7 @@ struct ImageFrame {
     HomePid pid;
     HomeTid tid;
     bool is_exec = false;
-    bool uses_names = false;              // unused; a home of release 0.2.0 may set it
+    bool uses_names = false;              // unused
     View image;
     void encode(Writer&) const;
     void encode_head(Writer&) const;      // all but the bytes of `image`, which follow: the link saves their copy
@@ -477,14 +473,6 @@ struct ToComeFrame {
     std::vector<AddressRange> pages;
     void encode(Writer&) const;
     static Result<ToComeFrame> decode(View);
-};
-// Where this guest goes next: the token of its session there, and the node's address as numbers.
-struct NeighbourFrame {
-    HomePid pid;
-    SessionToken token{};
-    std::string address;
-    void encode(Writer&) const;
-    static Result<NeighbourFrame> decode(View);
 };
 struct PassedFrame {
     HomePid pid;

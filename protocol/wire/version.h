@@ -6,9 +6,7 @@
 
 namespace omx {
 
-constexpr uint32_t kProtocolVersion = 31;
-constexpr uint32_t kFirstStableVersion = 30;
-constexpr uint32_t kFirstVersionWithFeatures = 31;
+constexpr uint32_t kProtocolVersion = 32;
 
 // The optional mechanisms. Home's hello has those that it knows, and the node's those that the link uses.
 enum class Feature : uint32_t {
@@ -20,9 +18,7 @@ enum class Feature : uint32_t {
     exports = 32,  // Home has a mount, and the node has exports.
     remote_memory = 64,
     checkpoints = 128,
-    file_cache = 256,
-    statx_extras = 512,
-    pacing = 1024,
+    pacing = 1024,  // Release 0.4.0 always has it, and earlier ones never.
     families = 1 << 11,
     pieces = 1 << 12,
     peer_links = 1 << 14,
@@ -30,14 +26,13 @@ enum class Feature : uint32_t {
     live_checkpoints = 1 << 18,
     containers = 1 << 19,
     open_notes = 1 << 20,
-    // These two are not in all(), because each end sets only its own.
-    asks_for_limits = 1 << 16,  // Home understands `has_limits`.
-    has_limits = 1 << 17,       // The node's hello ends with its hard limits.
+    has_limits = 1 << 17,  // The node's hello ends with its hard limits. It is not in all().
 };
 
 struct Features {
     uint32_t bits = 0;
-    static constexpr Features all() { return {8191 | 3 << 14 | 7 << 18}; }
+    // Bits 8, 9 and 16 mean nothing to us, but release 0.4.0 does without mechanisms if its peer lacks them.
+    static constexpr Features all() { return {8191 | 7 << 14 | 7 << 18}; }
     [[nodiscard]] constexpr bool has(Feature one) const { return bits & static_cast<uint32_t>(one); }
     constexpr void add(Feature one) { bits |= static_cast<uint32_t>(one); }
     constexpr void remove(Feature one) { bits &= ~static_cast<uint32_t>(one); }
@@ -46,7 +41,7 @@ struct Features {
 // Each release speaks its own version and the one before it. None: the two have no version in common.
 constexpr std::optional<uint32_t> agreed_version(uint32_t theirs, uint32_t ours = kProtocolVersion) {
     auto older = std::min(theirs, ours);
-    if (older < kFirstStableVersion || std::max(theirs, ours) - older > 1) return std::nullopt;
+    if (std::max(theirs, ours) - older > 1) return std::nullopt;
     return older;
 }
 

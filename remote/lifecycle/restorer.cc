@@ -49,13 +49,12 @@ void Restorer::on_image(const ImageFrame& frame) {
     auto begun = restores_.extract(frame.pid);
     if (begun && frame.is_exec && begun.mapped()->begun && begun.mapped()->body.empty()) {
         begun.mapped()->body.assign(frame.image.begin(), frame.image.end());
-        begun.mapped()->uses_names = frame.uses_names;
         return take_in(std::move(begun.mapped()));
     }
     if (begun) return session_.link_ended({fmt::format("home sent two images for {} at once", frame.pid.value), EPROTO});
     auto restore = std::make_unique<Restore>();
     auto& r = *restore;
-    r.pid = frame.pid, r.tid = frame.tid, r.is_exec = frame.is_exec, r.uses_names = frame.uses_names, r.serial = ++last_restore_;
+    r.pid = frame.pid, r.tid = frame.tid, r.is_exec = frame.is_exec, r.serial = ++last_restore_;
     auto t = guests_.thread(r.tid);
     bool waits = t && t->process->pid == r.pid && t->call.is_pending() && !t->call.current().notification;
     if (r.is_exec ? !waits : is_here(r.pid)) {
@@ -391,8 +390,6 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
     if (!r.arrives) p.ids = ids_of(r.image.auxv);
     programs_.on_start(p, r.image, is_exec, r.arrives);
     if (r.arrives) p.arrival = arrival_of(r);
-    // A home of release 0.2.0 sends a new program without having checked. It must stop before its first instruction.
-    if (auto fits = check_limits(r.image.limits, own_hard_limits()); !fits) source_.on_come({p.pid, fits.error().what});
     restores_.erase(it);
     OMX_DEBUG("{}: {}", p.pid.value, p.arrival ? "has room" : "runs");
     if (p.arrival) interrupt(t);

@@ -88,7 +88,6 @@ void Worker::on_frame(const Frame& f) {
     if (!delegations_.on_frame(f)) return session_.link_ended({"home sent a delegation frame that makes no sense", EPROTO});
     switch (f.type) {
         case FrameType::delegation: return;
-        case FrameType::old_names: return;
         case FrameType::names: return dispatch(f, metadata_, &MetadataCache::on_names);
         case FrameType::cache: return on_cache(f.body);
         case FrameType::reply: return forwarder_.on_reply(f.id, f.body);
@@ -114,7 +113,6 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::expected: return dispatch(f, source_, &MigrationSource::on_expected);
         case FrameType::held: return dispatch(f, source_, &MigrationSource::on_held);
         case FrameType::to_come: return dispatch(f, destination_, &MigrationDestination::on_to_come);
-        case FrameType::neighbour: return link_.send(FrameType::neighboured, 0, ExpectedFrame{Reader(f.body).get<HomePid>(), false});
         case FrameType::route: return on_route(f.body);
         case FrameType::pace:
             if (auto p = guests_.process(Reader(f.body).get<HomePid>())) p->holds_pages_back = f.id != 0;
@@ -139,7 +137,6 @@ void Worker::on_frame(const Frame& f) {
                 session_.link_ended({"home sent a pieces frame that makes no sense", EPROTO});
             return;
         case FrameType::ping: return fast_path_.on_ping(f);
-        case FrameType::moved_on:
         case FrameType::over: return session_.link_ended({"home has said that the job is over", ECONNRESET});
         case FrameType::seen: return;                             // the link has seen to it
         default:

@@ -71,7 +71,7 @@ bool try_decoders(Random& random) {
         case 42: return try_body(EvictFrame{pid(random), random(), some_text(random)}, random);
         case 40: return try_body(HeldFrame{pid(random), {}, random() << 12, {{random(), random()}}}, random);
         case 41: return try_body(ToComeFrame{pid(random), {{4096, 8192}, {8192, 4096 * (3 + random() % 100)}}}, random);
-        case 38: return try_body(NeighbourFrame{.pid = pid(random), .address = some_text(random)}, random);
+        case 38:
         case 39: return try_body(PassedFrame{pid(random), random()}, random);
         case 0: {
             Hello h{.uid = 1000, .host = some_text(random), .command = some_text(random), .boot_id = some_text(random)};

@@ -222,7 +222,7 @@ def case_node_that_speaks_otherwise(ctx):
     cpu = bytes(136)                                           # and when it was sent
     texts = struct.pack("<I", 0) * 4
     answers = {
-        "another version": (frame(HELLO, struct.pack("<IIII", 99, 0, 32768, 0) + cpu + texts), b"version 99"),
+        "another version": (frame(HELLO, struct.pack("<IIII", 99, 0, 32768, 0) + cpu + texts), b"protocol 99"),
         "a refusal": (frame(REFUSE, struct.pack("<I", 4) + b"full"), b"full"),
         "a short hello": (frame(HELLO, b"x"), b""),
         "another frame": (frame(REPLY, b""), b""),

@@ -76,22 +76,6 @@ def case_a_guest_that_raises_its_limit_beyond_the_node_comes_home(ctx):
     script.ends(job.process, 0, err=r"\A\Z", given=b"")
 
 
-def case_a_node_checks_the_limits_that_home_does_not(ctx):
-    class FromRelease02(Wiretap):
-        """Home's hello ends with its features, and this one does not ask for the node's limits."""
-
-        def rewrite_first(self, data):
-            return data[:-2] + bytes(2) if data[4] == HELLO else data
-
-    script = Script(ctx)
-    tap = FromRelease02(limited_node(ctx, f"--stack={8 * MIB}", listen="127.0.0.1:0").address)
-    job = Evaluator(script, "--on", tap.address, before=stack_of(64))
-    row = script.row_of(job.pid)
-    ctx.expect(row["place"] == "home" and ABOVE in row["why"], row)
-    script.fails("migrate", job.pid, "small", naming=ABOVE)
-    script.ends(job.process, 0, given=b"")
-
-
 def case_a_guest_that_meets_the_process_limit_of_its_node_forks_at_home(ctx):
     if ctx.user.uid == 0:
         return  # The limit does not bind root.

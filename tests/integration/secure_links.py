@@ -154,9 +154,6 @@ def case_a_flipped_bit_or_a_replayed_rejoin_changes_nothing(ctx):
     expect_echo(ctx, job, b"after")
     connections, rejoin = len(tap.connections), bytes(tap.connections[-1][0])
     answer_to(there.node.address, rejoin)
-    # The token is in the clear. It must open no plain connection into the session either.
-    join = frames.frame(frames.JOIN_PAGES, rejoin[16:44])
-    ctx.expect(answer_to(there.node.address, join) == b"", "a plain connection for pages is answered")
     answer_to(there.node.address, bytes(tap.connections[0][0]))
     expect_echo(ctx, job, b"undisturbed")
     ctx.expect(len(tap.connections) == connections, "a replay has broken the link")

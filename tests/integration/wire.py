@@ -9,7 +9,7 @@ import time
 
 from context import read_line
 from fake_node import CLONE, GETPPID, LSEEK, READ, WRITE, FakeNode, call
-from harness.frames import (CALL, GONE, HELLO, IMAGE_DONE, KILL, LANE_ASK, PING, PROTOCOL_VERSION, REPLY,
+from harness.frames import (CALL, GONE, HELLO, IMAGE_DONE, KILL, PING, PROTOCOL_VERSION, REPLY,
                             frame, text)
 
 
@@ -139,16 +139,4 @@ def case_killed_while_the_node_fails_to_take_it(ctx):
     assert node.expect(KILL) == node.pid
     node.link.send(IMAGE_DONE, struct.pack("<i", node.pid) + text(b"its stub has gone"))
     ctx.expect(process.wait(ctx.stage.timeout_s) == -signal.SIGINT, f"ended with {process.returncode}")
-    node.close()
-
-
-def case_an_older_nodes_request_for_a_lane_is_ignored(ctx):
-    node, process = fake_job(ctx, ["cat"])
-    node.link.send(LANE_ASK, struct.pack("<iQ", node.pid, 1))
-    node.link.send(LANE_ASK, struct.pack("<iQ", 1, 1))      # whose process?
-    node.link.send(CALL, call(node.pid, GETPPID, []), 1)
-    ctx.expect(node.link.receive()[:2] == (REPLY, 1), "the job ends at the request")
-    node.end_process()
-    status, out, err = ctx.end(process, b"")
-    ctx.expect((status, out, err) == (0, b"", b""), f"{status} {out!r} {err!r}")
     node.close()

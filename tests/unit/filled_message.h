@@ -33,7 +33,8 @@ T filled_message() {
 template <class Variant, size_t Index = 0>
 void for_each_filled(auto take) {
     if constexpr (Index < std::variant_size_v<Variant>) {
-        take(Index, Variant(filled_message<std::variant_alternative_t<Index, Variant>>()));
+        using Message = std::variant_alternative_t<Index, Variant>;
+        if constexpr (!std::is_same_v<Message, omx::codec::Retired>) take(Index, Variant(filled_message<Message>()));
         for_each_filled<Variant, Index + 1>(take);
     }
 }

@@ -174,10 +174,6 @@ TEST_CASE("life frames keep their numbers") {
     CHECK(!HeldFrame::decode(View(encode_frame(HeldFrame{HomePid(9), {1}, 8191}))));
     CHECK(round_trip(ToComeFrame{HomePid(9), {{4096, 8192}}}, body).pages.at(0).end == 8192);
     CHECK(!ToComeFrame::decode(View(encode_frame(ToComeFrame{HomePid(9), {{8192, 16384}, {4096, 8192}}}))));
-    auto neighbour = round_trip(NeighbourFrame{HomePid(9), {3, 4}, "10.0.0.1:7117"}, body);
-    CHECK(neighbour.pid == HomePid(9));
-    CHECK(neighbour.token == SessionToken{3, 4});
-    CHECK(neighbour.address == "10.0.0.1:7117");
     CHECK(round_trip(PassedFrame{HomePid(9), 1ull << 40}, body).bytes == 1ull << 40);
     auto placed = round_trip(PlacedFrame{HomePid(9), "/bin/sh", "home", "for a reason", 7, 8, 9, 10, 11, 12}, body);
     CHECK(placed.program == "/bin/sh");
@@ -340,7 +336,7 @@ TEST_CASE("join frames keep token and number") {
 TEST_CASE("each frame type has a name and no other number has") {
     int names = 0;
     for (unsigned type = 0; type <= 0xffff; ++type) names += known(static_cast<FrameType>(type));
-    CHECK(names == 72);
+    CHECK(names == 67);
     CHECK(name(FrameType::file_data) == std::string("file_data"));
     CHECK(name(static_cast<FrameType>(999)) == std::string("unknown"));
 }

@@ -48,13 +48,13 @@ Image small_image() {
 }
 
 void check_session(Recording& frames) {
-    frames.check("hello", Hello{30, 1, 2, 3, 4, 5, {6}, "host", "kernel", "command", "boot", 7, 8, {9}, true});
+    frames.check("hello", Hello{31, 1, 2, 3, 4, 5, {6}, "host", "kernel", "command", "boot", 7, 8, {9}, true, {5}});
     frames.check("refuse", Refuse{"reason"});
-    frames.check("rejoin", JoinHello{30, {1}, 2});
+    frames.check("rejoin", JoinHello{31, {1}, 2});
     frames.check("rejoined", Rejoined{1});
     frames.check("clock_ask", ClockAsk{1, 2});
     frames.check("clock", ClockFrame{1, 2, 3, 4, 5, 6});
-    frames.check("ask", AskFrame{30, Wish::away, kRecordedPid, "place", true});
+    frames.check("ask", AskFrame{31, Wish::away, kRecordedPid, "place", true});
     frames.check("placed", PlacedFrame{kRecordedPid, "program", "place", "why", 1, 2, 3, 4, 5, 6});
     frames.check("moved", MovedFrame{MovedFrame::Step::done, 1, 2, "text", {{kTid, 3, 4, 5, 6}}});
 }
@@ -104,7 +104,6 @@ void check_migration(Recording& frames) {
     frames.check("arrival", ArrivalFrame{kRecordedPid, 1, {{kFile, {.content = kData}}}, {{4096, 8192}}, kData});
     frames.check("held", HeldFrame{kRecordedPid, {1}, 4096, {{2, 3}}});
     frames.check("to_come", ToComeFrame{kRecordedPid, {{4096, 8192}}});
-    frames.check("neighbour", NeighbourFrame{kRecordedPid, {1}, "192.0.2.1:7117"});
     frames.check("passed", PassedFrame{kRecordedPid, 1});
 }
 
@@ -117,10 +116,13 @@ Bytes body_of(std::initializer_list<Variant> messages) {
 
 }  // namespace
 
-TEST_CASE("what version 31 has added is as it was recorded") {
+TEST_CASE("the frames of version 31 are as they were recorded") {
     using namespace delegation;
     Recording frames("frames-v31.txt");
-    frames.check("hello", Hello{.version = 31, .features = {5}});
+    check_session(frames);
+    check_processes(frames);
+    check_files(frames);
+    check_migration(frames);
     frames.check_bytes("delegation-from-node",
                        body_of<FromNode>({Want{kTid, 1, true, false, true, false, true, false, 2}, Write{1, 2, kData},
                                           StreamWrite{1, kTid, kData}, Seek{1, -2}, SetAttributes{1, 2, {3, 4, 5, 6}},
@@ -153,22 +155,12 @@ TEST_CASE("what version 31 has added is as it was recorded") {
     CHECK(frames.is_used_up());
 }
 
-TEST_CASE("the frames of version 30 are as they were recorded") {
-    Recording frames("frames-v30.txt");
-    check_session(frames);
-    check_processes(frames);
-    check_files(frames);
-    check_migration(frames);
-    CHECK(frames.is_used_up());
-}
-
 TEST_CASE("two releases agree on the older version if they are neighbours") {
-    CHECK(agreed_version(30, 30) == 30U);
-    CHECK(agreed_version(31, 30) == 30U);
+    CHECK(agreed_version(32, 32) == 32U);
+    CHECK(agreed_version(33, 32) == 32U);
     CHECK(agreed_version(31, 32) == 31U);
-    CHECK_FALSE(agreed_version(29, 30));
     CHECK_FALSE(agreed_version(30, 32));
-    CHECK_FALSE(agreed_version(~0U, 30));
+    CHECK_FALSE(agreed_version(~0U, 32));
 }
 
 TEST_CASE("only the next version may append fields to a hello") {

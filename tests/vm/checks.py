@@ -9,7 +9,7 @@ from machines import await_value, expect
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 OLD = "/opt/old/omxsup"
-LAST_RELEASE = "020cd07"
+LAST_RELEASE = "5d01b85"
 RELEASE_WITH_SHARED_KEYS = "ea293a3"
 BOTH = ["vm1", "vm2"]
 # The share of a CPU that an ordinary login gets, once the node has had time to notice it.
@@ -196,7 +196,8 @@ def check_one_key_for_all_machines_on_nfs(lab):
     lab.cluster(user, OLD)
     before = names_and_keys(lab, user)
     expect(list(before) == ["vm1"], f"the machines do not share a key: {before}")
-    lab.here.run(user, "omxsup cluster upgrade; omxsup cluster add vm2")
+    lab.here.put(lab.release(LAST_RELEASE), "/opt/last/omxsup")
+    lab.here.run(user, "/opt/last/omxsup cluster upgrade; omxsup cluster upgrade; omxsup cluster add vm2")
     after = names_and_keys(lab, user)
     expect(sorted(after) == BOTH and after["vm1"] == before["vm1"], f"{before} has become {after}")
     lab.await_nodes(user, BOTH)

@@ -245,8 +245,6 @@ void ClusterService::tell_balancer(ClientId client, const DaemonMessage& message
         clients_.send(client, {balancer.why_at_home(question->pid, now)});
     else if (std::holds_alternative<DaemonGreeting>(message.body))
         clients_.send(client, message);
-    else if (std::holds_alternative<SlotRequest>(message.body))
-        clients_.send(client, {SlotGrant{}});
 }
 
 }  // namespace omx

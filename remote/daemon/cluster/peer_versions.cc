@@ -11,7 +11,7 @@ void PeerVersions::receive(const Datagram& datagram, const UdpAddress& from, dou
         entry.version = note->version;
         if (note->asks) send_(from, VersionNote{own_, false});
     } else if (entry.version.empty() && now >= entry.next_question) {
-        // An older daemon never answers, so the pauses grow.
+        // A daemon before release 0.4 never answers, so the pauses grow.
         entry.next_question = now + entry.pause_s;
         entry.pause_s *= 2;
         send_(from, VersionNote{own_, true});

@@ -272,7 +272,7 @@ void Node::on_signal() {
     signalfd_siginfo info;
     while (read(signals_.get(), &info, sizeof info) == sizeof info) {
         if (info.ssi_signo == SIGCHLD) continue;
-        // A node with nothing to reload ends with its terminal, as in release 0.1.0.
+        // A node with nothing to reload ends with its terminal.
         if (info.ssi_signo == SIGHUP) {
             admin_.on_hang_up(notifier_.is_service() ? std::function<void()>() : [this] { begin_to_end(); });
             continue;

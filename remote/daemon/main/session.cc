@@ -4,6 +4,7 @@
 #include "loader/os/cpu.h"
 #include "loader/vdso/node_vdso.h"
 #include "loader/image/cpu_needs.h"
+#include "protocol/wire/release_check.h"
 #include "loader/procfs/warm_up.h"
 #include "protocol/base/allowance.h"
 #include "protocol/base/stderr.h"
@@ -93,14 +94,10 @@ Result<Hello> read_hello(Link& link) {
 
 // Why a guest of that home can't run here; nothing: it can.
 Status acceptable(const Hello& home, const NodeOptions& options, Hello& ours) {
-    auto version = agreed_version(home.version);
-    if (!version)
-        return fail(fmt::format("home speaks protocol {}, this node {}: install the same omxsup on both", home.version,
-                                kProtocolVersion));
-    ours.version = *version;
+    ours.version = OMX_VALUE(version_with(home, "home", "this node"));
     ours.features.bits &= home.features.bits;
     ours.hard_limits = own_hard_limits();
-    if (home.features.has(Feature::asks_for_limits) && !describe(ours.hard_limits).empty()) ours.features.add(Feature::has_limits);
+    if (!describe(ours.hard_limits).empty()) ours.features.add(Feature::has_limits);
     if (home.pid_max == 0 || home.pid_max > kGreatestPidMax)
         return fail(fmt::format("home's hello makes no sense: process numbers up to {}", home.pid_max));
     if (home.cpus == 0 || home.cpus > CpuSet::kMostCpus)

@@ -384,11 +384,4 @@ void FileCalls::join(GuestRegistry& registry) {
     registry.add({.quiesce = quiesce, .forget = forget});
 }
 
-void release_offered_library(Contents& contents, uint32_t nr, View attachment) {
-    if (!is_opening(nr) && nr != SYS_read) return;
-    Reader in(attachment);
-    in.raw(sizeof(struct stat) + sizeof(int32_t) + 1), in.bytes(), in.bytes();
-    if (auto key = FileKey::read(in); in.ok()) contents.not_wanted(key);
-}
-
 }  // namespace omx

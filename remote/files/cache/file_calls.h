@@ -78,8 +78,4 @@ private:
     Bytes scratch_;
 };
 
-// A home of release 0.2.0 attaches a library's key to some replies, and keeps that file open until the node releases
-// it.
-void release_offered_library(Contents&, uint32_t nr, View attachment);
-
 }  // namespace omx

@@ -64,8 +64,8 @@ Delegations::Delegations(const WorkerSetup& setup, Loop& loop, Link& link, Guest
 
 bool Delegations::may_delegate_to(const Process& p) const {
     if (auto table = tables_.find(p.pid); table != tables_.end() && table->second.watches_files) return false;
-    return setup_.features.bits && p.stage == Process::Stage::running && !p.homing && !p.arrival && !p.frozen &&
-           !p.killed && p.descriptors.use_count() == 1;
+    return p.stage == Process::Stage::running && !p.homing && !p.arrival && !p.frozen && !p.killed &&
+           p.descriptors.use_count() == 1;
 }
 
 Delegation* Delegations::find(Id id) {
@@ -480,7 +480,6 @@ bool Delegations::accept(const Grant& grant) {
     auto& history = table.descriptors[grant.fd];
     history.may_be_exported = held.direct != nullptr;
     history.delegation = held.id;
-    // An older home grants an offset also if it has found no other user.
     bool owns_offset = opens(t->call.current().nr) || p.descriptors->is_sole(grant.fd) || !sharers.empty();
     if (crossing.reads || crossing.writes || !owns_offset) held.terms.offset = -1;
     if (held.terms.kind == Kind::stream) held.limit = static_cast<uint64_t>(held.terms.bytes);

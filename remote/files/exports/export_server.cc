@@ -10,6 +10,7 @@
 #include "protocol/security/handshakes.h"
 #include "protocol/transport/descriptor_message.h"
 #include "protocol/transport/pass_socket.h"
+#include "protocol/wire/release_check.h"
 #include "remote/files/exports/client_leases.h"
 #include "remote/files/exports/file_requests.h"
 
@@ -48,13 +49,20 @@ void serve(Link& link, const ExportTree& tree, const Visitor& visitor, ClientLea
            std::chrono::seconds lease) {
     auto first = link.receive_wait(kGreetingMs);
     auto hello = first && first->type == FrameType::hello ? Hello::decode(first->body) : fail("");
-    auto request = hello && agreed_version(hello->version) ? next_request(link, kGreetingMs) : std::nullopt;
+    if (!hello) return;
+    auto version = version_with(*hello, "the mount", "this node");
+    auto request = next_request(link, kGreetingMs);
+    if (!version) {
+        link.send(FrameType::refuse, 0, Refuse{version.error().what});
+        std::ignore = link.flush(kGreetingMs);
+        return;
+    }
     if (!request || request->op != Op::attach) return;
     ClientLeases::Client client{visitor.text(), request->values[0]};
     auto open = clients.attach(client);
     FileRequests requests(tree, visitor, *open);
     Bytes body;
-    for (FileResponse response{.values = {geteuid(), getegid(), std::min(hello->version, kProtocolVersion)}};;) {
+    for (FileResponse response{.values = {geteuid(), getegid(), *version}};;) {
         body.clear();
         codec::append(body, response);
         link.send(FrameType::files, 0, View(body));

@@ -213,7 +213,7 @@ void SyscallForwarder::begin_cpu_number_call(Thread& t, uint64_t notification, u
 // The size of its buffer follows from a command in memory, so it travels in an argument that ioctl does not have.
 void SyscallForwarder::begin_ethtool_call(Thread& t, GuestCall call) {
     t.process->memory.through(t.tid);
-    call.args[3] = setup_.features.bits ? ethtool_query_bytes(t.process->memory, call.args[2]) : 0;
+    call.args[3] = ethtool_query_bytes(t.process->memory, call.args[2]);
     if (call.args[3]) forward(t, call.notification, call.nr, call.args);
     else go_home_for(t, call.notification, call.nr, call.args, "only the common queries of SIOCETHTOOL are forwarded");
 }
@@ -301,9 +301,7 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     t->process->knows = guests_.moments().now();
     if (!reply->head.restart) t->told = 0, t->mask_changes.on_reply();
     if (reply->head.has_no_pending_signal && !t->process->homing) t->mask_changes.on_report({t->process->knows});
-    bool is_older_home = !setup_.features.has(Feature::file_cache);
-    if (is_older_home && !reply->head.restart) release_offered_library(contents_, call.nr, reply->attachment);
-    if (!files_.on_reply(*t, call, is_older_home ? Reply{reply->head, {}} : *reply))
+    if (!files_.on_reply(*t, call, *reply))
         return session_.link_ended({"what home sent about a file makes no sense", EPROTO});
     if (!reply->head.restart && !ProgramStates::on_reply(*t->process, call, reply->attachment))
         return session_.link_ended({"what home sent about memory limits makes no sense", EPROTO});

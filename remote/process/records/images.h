@@ -10,7 +10,6 @@ struct Restore {
     HomePid pid;
     HomeTid tid;                         // the thread that waits at its execve, if is_exec
     bool is_exec = false, arrives = false;
-    bool uses_names = false;             // as in the frame
     int64_t monotonic = 0;               // as in the frame, if it arrives
     uint64_t serial = 0;
     Bytes body;                          // what the image's views point into

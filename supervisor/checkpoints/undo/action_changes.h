@@ -13,7 +13,7 @@ namespace omx {
 class ActionChanges {
 public:
     ActionChanges() = default;
-    // Only a new program's image is sure to have every action. A node reports just handlers, and an older one none.
+    // Only a new program's image is sure to have every action. A node reports just handlers.
     ActionChanges(const Image& image, bool is_new_program) {
         // After a rollback a signal can meet the former action. So these are only the signals that a program causes
         // itself, and SIGINT, which is meant to end it.

@@ -22,10 +22,6 @@ Result<ClusterAdmin> ClusterAdmin::open(const KeyStore& store) {
     std::ranges::copy_if(*members, std::back_inserter(admin.members_),
                          [&](auto& member) { return !is_revoked(*revocations, member.member); });
     admin.heard_ = members_of_cluster();
-    // A daemon of release 0.2.0 knows only what the nodes call themselves.
-    if (admin.heard_.empty())
-        for (const auto& node : nodes_of_cluster().value_or(std::vector<NodeRow>()))
-            if (auto member = admin.find(node.name)) admin.heard_.push_back({member->member, node.name, node.address});
     return admin;
 }
 

@@ -75,8 +75,6 @@ Result<std::vector<GuestRow>> NodeDrain::await_guests(const OnProgress& on_progr
     DrainWatch watch;
     auto status = command_node("drain");
     is_draining_ = status.has_value();
-    // A node before release 0.4 has only the switch.
-    if (!is_draining_) status = command_node("expel");
     for (unsigned looks = 1; status && status->guests > 0; looks++) {
         if (Interruptions::has_come) return fail("its node is left as it is, because the command was interrupted");
         std::this_thread::sleep_for(std::chrono::milliseconds(50));

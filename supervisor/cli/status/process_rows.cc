@@ -74,7 +74,7 @@ std::vector<pid_t> successors(const PsRows& rows, const std::vector<JobListing>&
     return found;
 }
 
-// For a job whose leader is stopped, or of a release before 0.4. Its oldest process stands for its command.
+// For a job whose leader is stopped. Its oldest process stands for its command.
 JobIdentity guess_identity(pid_t leader, const std::set<pid_t>& supervisors, const PsRows& rows) {
     std::optional<KnownProcess> oldest;
     for (const auto& [pid, row] : rows)

@@ -1,5 +1,5 @@
 // How commands show whether a process would survive the death of its node. A status is missing for a process that is
-// not traced, and for one of a job of release 0.2.0.
+// not traced.
 #pragma once
 #include "protocol/recovery/messages.h"
 

@@ -80,12 +80,10 @@ Bytes memory_snapshot_of(HomePid pid) {
 }
 }  // namespace
 
-bool MetadataServer::is_caching() const { return setup_.node_features.has(Feature::file_cache); }
-
 // What is answered on the node is not seen here.
 // Under any Landlock ruleset a deputy cannot open a pin, because that goes through our /proc/PID/fd.
 bool MetadataServer::may_be_cached(const Process& p) const {
-    return is_caching() && !setup_.trace_file && !p.shares_descriptors && !p.steering.confinement;
+    return !setup_.trace_file && !p.shares_descriptors && !p.steering.confinement;
 }
 
 // Files tell another identity of other owners than us, unless its view translates them.
@@ -205,7 +203,7 @@ Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected)
     opened->pin = pin;
     if (reads && !pin) add_traits(*opened, copy.get());
     opened->closes_safely &= reads || !is_protected;
-    bool has_extras = opened->is_plain && !pin && setup_.node_features.has(Feature::statx_extras);
+    bool has_extras = opened->is_plain && !pin;
     auto extras = has_extras ? StatxExtras::of(copy.get(), opened->facts) : std::nullopt;
     if (view) view->translate_owner(opened->facts);
     Bytes attachment;
@@ -244,7 +242,6 @@ void MetadataServer::probe_if_due(Thread& t) {
 }
 
 void MetadataServer::before_image(Process& p, bool is_protected) {
-    if (!is_caching()) return;
     p.identity_changed |= !has_our_label(p.pid);
     auto view = examine_view(p, HomeTid(p.pid.value));
     std::optional<PlainAccess> access;
@@ -396,7 +393,6 @@ void MetadataServer::watch_names() {
 }
 
 Bytes MetadataServer::news_of_names() {
-    if (!is_caching()) return {};
     if (known_names_.holds_anything() && !names_look_.is_set()) names_look_.ring_in(std::chrono::milliseconds(1));
     known_names_.look();
     if (!sends_old_news_) known_names_.poll_files();
@@ -405,9 +401,6 @@ Bytes MetadataServer::news_of_names() {
     if (news->afresh) prefetcher_.forget();
     if (std::exchange(moves_told_, news->moves) != news->moves)
         for (auto& [pid, p] : table_.processes()) p->names_from.reset();
-    if (!setup_.node_features.has(Feature::statx_extras))
-        for (auto& directory : news->told)
-            for (auto& name : directory.names) name.extras.reset();
     return encode_frame(*news);
 }
 

@@ -60,7 +60,6 @@ public:
     void forget_names();
 
 private:
-    [[nodiscard]] bool is_caching() const;
     // Returns the pin of the file that the call has opened, if any.
     PinId tell_of_names(Thread&, int64_t result, const cache::Opened*);
     [[nodiscard]] bool may_be_cached(const Process&) const;

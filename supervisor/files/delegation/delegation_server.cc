@@ -355,7 +355,6 @@ void DelegationServer::confirm_writes() {
         if (entry && entry->exported) entry->exported->report_traffic();
         if (entry && entry->stream) send(Credit{id, entry->written, entry->stream->room()});
     }
-    if (unconfirmed_ >= kWindowBytes / 8) send(Written{std::exchange(unconfirmed_, 0)});
 }
 
 bool DelegationServer::apply(const Want& want) {
@@ -370,7 +369,6 @@ bool DelegationServer::apply(const Want& want) {
 bool DelegationServer::change_file(const auto& message, uint64_t window_bytes) {
     auto* entry = find(message.id);
     if (!entry || !entry->file || (window_bytes && !entry->file->terms().writes)) return false;
-    unconfirmed_ += window_bytes;
     int error = 0;
     if (!entry->has_failed)
         hooks_.around_call(entry->pid, as_call(entry->number, message), [&] {

@@ -103,7 +103,6 @@ private:
     std::map<delegation::Id, Entry> entries_;
     std::set<delegation::Id> written_to_;  // By the current frame.
     delegation::Id last_id_ = 0;
-    uint64_t unconfirmed_ = 0;
     bool has_granted_direct_writes_ = false;
     std::chrono::steady_clock::time_point lease_renewed_;
     Bytes data_, body_;

@@ -33,7 +33,6 @@ CopyGuard::CopyGuard(const JobSetup& setup, Loop& loop, Link& link, KeptFiles& k
 // The next call of a single thread proves that its mapping exists. With several threads, only the node's maps do.
 Bytes CopyGuard::reports() {
     Bytes body;
-    if (!setup_.node_features.bits) return body;  // Protocol 30 has no such message.
     kept_.follow_modifications();
     for (auto& copy : kept_.copies()) {
         if (!next_check_.is_set()) next_check_.ring_in(std::chrono::seconds(1));

@@ -30,7 +30,7 @@ void FileRecalls::retry_waiting() {
     for (auto& [pid, retry] : std::exchange(waiting_, {})) retry();
 }
 
-// A node of release 0.3 forgets the recall of a guest that is on its way already, although that move may be aborted.
+// The node ignores a recall for a guest that is still arriving or starting.
 void FileRecalls::repeat() {
     if (shared_.repeat_recalls(link_)) repeat_.ring_in(kRepeatEvery);
 }

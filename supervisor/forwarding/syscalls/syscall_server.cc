@@ -210,7 +210,6 @@ void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
     if (!told) stats_.link_times.note_exchange(t.process->pid, monotonic_seconds());
     count.count++, count.forwarded += !told, count.bytes_out += body.size() + sizeof(FrameHeader);
     auto placement = place_of(head->nr, head->args);
-    if (head->nr == SYS_shmat) return send_caller_home(t, *head, from, placement.why);  // Nodes of 0.2 forward it.
     switch (placement.place) {
         case Place::forward:
         case Place::tell:

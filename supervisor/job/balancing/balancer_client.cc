@@ -44,7 +44,7 @@ void BalancerClient::send_report() {
     ReportDetails details{sampler_.details(), static_cast<float>(bytes - std::exchange(told_bytes_, bytes)),
                           cpu_s - std::exchange(told_cpu_s_, cpu_s)};
     add_pipes(report, details);
-    if (channel_.state() == GreetedChannel::State::current) tell({details});
+    tell({details});
     hooks_.on_sampled(report, details);
 }
 

@@ -1,7 +1,7 @@
 // A supervisor's connection to its machine's daemon. It reports the balanced processes, and receives proposals.
 #pragma once
 #include "loader/dump/proc_view.h"
-#include "protocol/cluster/greeted_channel.h"
+#include "protocol/cluster/daemon_client.h"
 #include "protocol/event/alarm.h"
 #include "supervisor/job/balancing/usage_sampler.h"
 
@@ -26,7 +26,7 @@ public:
     bool on_answer(uint64_t question, std::string_view text, uint32_t traps);
     // 0 if it is not known, or there is no daemon that could find a place for it.
     [[nodiscard]] uint64_t memory_of(HomePid pid) const {
-        return channel_.state() == GreetedChannel::State::closed ? 0 : sampler_.memory_of(pid);
+        return channel_.is_connected() ? sampler_.memory_of(pid) : 0;
     }
 
 private:
@@ -41,7 +41,7 @@ private:
     Hooks hooks_;
     UsageSampler sampler_;
     std::map<std::pair<int32_t, std::string>, StagePipes> pipes_;  // By pid and program.
-    GreetedChannel channel_{loop_, std::bind_front(&BalancerClient::on_message, this), [] {}};
+    DaemonClient channel_{loop_, std::bind_front(&BalancerClient::on_message, this)};
     std::optional<double> asked_;  // Until the first answer.
     uint64_t told_bytes_ = 0;
     float told_cpu_s_ = 0;

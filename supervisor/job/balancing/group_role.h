@@ -49,7 +49,7 @@ public:
 
     // Both figures are of a moment, so only half of what is new in them counts.
     void on_node_load(unsigned runnable);
-    // The CPU time of the worker's loop so far. A node before release 0.4 always says 0.
+    // The CPU time of the worker's loop so far.
     void on_worker_time(uint64_t microseconds);
     void note_use();
     // A guest that has gone to another node may come back to the pages that this one retains.

@@ -13,7 +13,7 @@ class UsageSampler {
 public:
     // Replaces the set of processes, and samples those at home. `call_bytes` is what all forwarded calls have carried.
     void update(std::vector<BalancedProcess>, uint64_t call_bytes, double now);
-    // The node's /proc/PID/stat and /proc/PID/maps of a remote process. A node before release 0.4 counts no traps.
+    // The node's /proc/PID/stat and /proc/PID/maps of a remote process.
     void on_remote_stat(HomePid, std::string_view, double now, uint32_t traps = 0);
     void on_remote_maps(HomePid, std::string_view);
     // Whether it is time to look again at which processes share memory.

@@ -184,7 +184,6 @@ void Job::route(const Frame& f) {
             return metadata_.on_frame(f.body, guard_.has_deferred_calls());
         case FrameType::checkpoint:
             return checkpointer_.on_frame(f.body);
-        case FrameType::lane_ask:
         case FrameType::seen:                                      // the link has seen to it
         case FrameType::neighboured:                               // its relay has seen it, or is over
         case FrameType::passed:

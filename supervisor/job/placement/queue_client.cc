@@ -13,14 +13,15 @@ QueueClient::QueueClient(Loop& loop, const std::string& daemon, Hooks hooks)
           [this](const DaemonMessage& message) {
               heard_ = monotonic_seconds();
               if (const auto* verdict = std::get_if<TaskVerdict>(&message.body)) on_verdict(*verdict);
+              if (std::holds_alternative<DaemonGreeting>(message.body)) set_has_daemon(true);
           },
-          [this] { on_change(); }),
+          [this] { set_has_daemon(false); }),
       passing_(loop, [this] { pass_on_verdicts(); }) {}
 
 void QueueClient::ask(TaskRequest request) {
-    // The first request does not wait for the daemon's greeting.
+    // The first request does not wait for a sign of life.
     if (serial_ == 0) channel_.connect(daemon_);
-    if (channel_.state() == GreetedChannel::State::closed) on_change();
+    if (!channel_.is_connected()) set_has_daemon(false);
     HomePid pid(request.pid);
     request.serial = ++serial_;
     forget(pid);
@@ -71,7 +72,10 @@ void QueueClient::look(std::vector<int32_t> asleep) {
         auto is_overdue = [&](const auto& each) {
             return now - std::max(each.second.asked, heard_) > (each.second.verdict ? kHeartbeatS : 0) + kAnswerS;
         };
-        if (std::ranges::any_of(held_, is_overdue)) return channel_.close(), on_change();
+        if (std::ranges::any_of(held_, is_overdue)) {
+            channel_.close();
+            return set_has_daemon(false);
+        }
         if (now - heard_ > kHeartbeatS / 2) channel_.send({DaemonGreeting{}});
     }
     auto memory = measure_memory();
@@ -82,7 +86,7 @@ void QueueClient::look(std::vector<int32_t> asleep) {
 void QueueClient::on_sampled(const Report& report, const ReportDetails& details) {
     if (!stand_in_) return;
     stand_in_->on_report(report, details, monotonic_seconds());
-    channel_.connect(daemon_);
+    if (channel_.connect(daemon_)) channel_.send({DaemonGreeting{}});
 }
 
 void QueueClient::send(TaskNews news) {
@@ -94,14 +98,13 @@ void QueueClient::send(TaskNews news) {
     for (auto& decision : stand_in_->serve(news, monotonic_seconds())) {
         auto& verdict = verdicts_.emplace_back(std::move(decision.verdict));
         if (verdict.bottleneck != Bottleneck::memory) verdict.bottleneck = Bottleneck::rules;
-        if (!verdict.waits) verdict.reason = "home's daemon was gone, silent or of an older release";
+        if (!verdict.waits) verdict.reason = "home's daemon was gone, silent or of a release before 0.4";
     }
     if (!verdicts_.empty()) passing_.ring_in({});
 }
 
-void QueueClient::on_change() {
+void QueueClient::set_has_daemon(bool has_daemon) {
     heard_ = monotonic_seconds();
-    bool has_daemon = channel_.state() == GreetedChannel::State::current;
     if (has_daemon == !stand_in_) return;
     auto cpus = std::max<size_t>(1, scheduling_of({}).value_or(Scheduling()).cpus.size());
     stand_in_ = has_daemon ? nullptr : std::make_unique<StandInQueue>(static_cast<float>(cpus));

@@ -1,7 +1,7 @@
 // The leader's connection to the queue in home's daemon. It owns the requests of the job's tasks that are held or run
 // at home, and repeats them to a new daemon, or to a stand-in while there is none.
 #pragma once
-#include "protocol/cluster/greeted_channel.h"
+#include "protocol/cluster/daemon_client.h"
 #include "protocol/event/alarm.h"
 #include "supervisor/job/placement/stand_in_queue.h"
 
@@ -40,7 +40,7 @@ public:
 
 private:
     void send(TaskNews);
-    void on_change();
+    void set_has_daemon(bool);
     void repeat_all();
     void on_verdict(const TaskVerdict&);
     void pass_on_verdicts();
@@ -48,7 +48,7 @@ private:
 
     const std::string& daemon_;
     Hooks hooks_;
-    GreetedChannel channel_;
+    DaemonClient channel_;
     std::unique_ptr<StandInQueue> stand_in_;
     std::map<HomePid, Ticket> held_;
     std::map<HomePid, TaskRequest> at_home_;

@@ -1,5 +1,4 @@
-// The daemon's queue for one job and home alone. It keeps a wide job from overfilling home while there is no daemon
-// that knows tasks.
+// The daemon's queue for one job and home alone. It keeps a wide job from overfilling home while there is no daemon.
 #pragma once
 #include "policy/cluster/task_queue.h"
 

@@ -35,12 +35,7 @@ void SupervisorDeaths::name_soon(HomePid pid) {
 }
 
 void SupervisorDeaths::name_guests() {
-    if (group_.is_leader() && !daemon_ && !unnamed_.empty()) {
-        auto socket = connect_to_daemon(setup_.daemon.empty() ? daemon_socket_name() : setup_.daemon);
-        if (!socket) return;
-        daemon_.emplace(
-            std::move(*socket), loop_, [](const DaemonMessage&) {}, [this] { named_.clear(), daemon_.reset(); });
-    }
+    if (group_.is_leader() && !daemon_.is_connected() && (unnamed_.empty() || !daemon_.connect(setup_.daemon))) return;
     for (auto pid : std::exchange(unnamed_, {})) {
         const auto* p = table_.process(pid);
         if (!p) continue;
@@ -59,7 +54,7 @@ void SupervisorDeaths::take_back(HomePid pid) {
 
 void SupervisorDeaths::tell_witness(const GuestNote& note) {
     if (!group_.is_leader()) group_.send(kLeader, note);
-    if (daemon_) daemon_->send({note});
+    daemon_.send({note});
 }
 
 void SupervisorDeaths::sign_off() {

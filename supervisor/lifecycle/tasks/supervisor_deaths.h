@@ -4,7 +4,7 @@
 #pragma once
 #include <set>
 
-#include "protocol/cluster/daemon_socket.h"
+#include "protocol/cluster/daemon_client.h"
 #include "protocol/cluster/guest_notes.h"
 #include "protocol/event/alarm.h"
 #include "supervisor/links/group/supervisor_group.h"
@@ -45,8 +45,8 @@ private:
     Losses& losses_;
 
     std::set<HomePid> unnamed_, named_;
-    GuestNotes notes_;                     // Of the other supervisors.
-    std::optional<DaemonChannel> daemon_;  // Of its own, because an older daemon closes it.
+    GuestNotes notes_;  // Of the other supervisors.
+    DaemonClient daemon_{loop_, [](const DaemonMessage&) {}, [this] { named_.clear(); }};
     Alarm next_notes_{loop_, [this] { name_guests(); }};
 };
 

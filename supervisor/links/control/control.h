@@ -16,8 +16,7 @@ namespace omx {
 constexpr const char* kIsBalanced = "balanced";
 // The place of a `home` request that pins nothing, like the balancer's, but also moves a locked process.
 constexpr const char* kByOwnerOfHome = "bring";
-// The place of an `away` or `next_node` request may be this and a NodeSpec in hex. The job then opens a link to that node itself. A
-// supervisor of release 0.2 answers `other_node`.
+// The place of an `away` or `next_node` request may be this and a NodeSpec in hex. The job then opens a link to that node itself.
 constexpr std::string_view kNodeRequest = "node ";
 
 // Somebody who waits for a journey.

@@ -18,7 +18,7 @@ Result<SupervisorPeer> reach_supervisor(pid_t supervisor, Loop& loop);
 struct JobListing {
     pid_t supervisor = 0;
     std::vector<PlacedFrame> processes;                          // Only those that this supervisor may speak for.
-    std::map<HomePid, checkpoint::ProtectionStatus> protection;  // None of untraced ones, or from release 0.2.0.
+    std::map<HomePid, checkpoint::ProtectionStatus> protection;  // None of untraced ones.
     bool silent = false;                                         // It has not finished its answer in time.
     double answered_at = 0;
     uid_t user = 0;

@@ -2,7 +2,7 @@
 // where it stood, so that a refused move can be undone.
 //
 // The command asks with a `library` frame on the control socket. The answer is a byte and a descriptor for each part of
-// JobInheritance. A supervisor of release 0.2.0 answers without descriptors, or not at all.
+// JobInheritance.
 #pragma once
 #include "supervisor/base/options/run_options.h"
 

@@ -6,7 +6,7 @@
 
 namespace omx {
 
-// It stands in place of the pid in a request for the list, where supervisors before release 0.4 ignore it. A change of
+// It stands in place of the pid in a request for the list. A change of
 // the answer's encoding needs new numbers.
 enum class JobRequest : uint8_t {
     none,

@@ -6,6 +6,7 @@
 #include "supervisor/base/os/home_clocks.h"
 #include "loader/os/scheduling.h"
 #include "protocol/transport/listener_owner.h"
+#include "protocol/wire/release_check.h"
 #include "supervisor/links/node/node_trust.h"
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -51,7 +52,6 @@ Hello hello_of_home(std::string command) {
     h.memory_nodes = numbers.memory_nodes;
     h.cpu = cpu_features();
     h.features = Features::all();
-    h.features.add(Feature::asks_for_limits);
     if (!read_proc_file("/proc/self/mounts").contains(" fuse.omxsup ")) h.features.remove(Feature::exports);
     utsname u{};
     uname(&u);
@@ -72,9 +72,7 @@ Result<Hello> hello_of_node(const Frame& first, const std::string& address) {
     if (first.type != FrameType::hello) return fail(fmt::format("node {} does not speak our protocol", node));
     auto hello = Hello::decode(first.body);
     if (!hello) return std::unexpected(hello.error());
-    if (!agreed_version(hello->version))
-        return fail(fmt::format("node {} speaks protocol version {}, we speak {}: install the same omxsup on both",
-                                node, hello->version, kProtocolVersion));
+    OMX_TRY(version_with(*hello, fmt::format("node {}", node), "this machine"));
     return hello;
 }
 

@@ -250,10 +250,8 @@ void RelaySource::pass_pages(Relay& relay, const Frame& frame) {
     relay.progress_at = monotonic_seconds();
     target.send(frame.type, 0, frame.body);
     if (target.queued_bytes() <= kPauseAboveBytes) return;
-    bool can_pause = setup_.node_features.has(Feature::pacing);
-    if (can_pause) pause(relay, true);
-    // An older node slows down only while its whole link is not read.
-    if (can_pause && target.queued_bytes() <= kMostQueuedBytes) return;
+    pause(relay, true);
+    if (target.queued_bytes() <= kMostQueuedBytes) return;
     if (!target.flush(kPatienceMs)) abort(relay.pid, kTargetStalls);
 }
 

@@ -12,15 +12,13 @@ void ProtectionReporter::wake() {
 
 void ProtectionReporter::report() {
     constexpr double kReconnectSeconds = 10;
-    if (protections_.all().empty()) return channel_.reset(), void(next_connection_ = 0);
+    if (protections_.all().empty()) return channel_.close(), void(next_connection_ = 0);
     timer_.ring_in(std::chrono::seconds(1));
     double now = monotonic_seconds();
-    if (!channel_ && now >= next_connection_) {
+    if (!channel_.is_connected() && now >= next_connection_) {
         next_connection_ = now + kReconnectSeconds;
-        if (auto socket = connect_to_daemon(setup_.daemon.empty() ? daemon_socket_name() : setup_.daemon))
-            channel_.emplace(std::move(*socket), loop_, [](const DaemonMessage&) {}, [this] { channel_.reset(); });
+        channel_.connect(setup_.daemon);
     }
-    if (!channel_) return;
     ProtectionReport report;
     for (const auto& [pid, guest] : protections_.all()) {
         report.stored_bytes += guest->pages ? present(guest->pages).file_bytes() : 0;
@@ -32,7 +30,7 @@ void ProtectionReporter::report() {
             report.exposing_calls.push_back(guest->exposing_call);
         }
     }
-    channel_->send({std::move(report)});
+    channel_.send({std::move(report)});
 }
 
 }  // namespace omx

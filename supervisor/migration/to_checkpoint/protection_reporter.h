@@ -1,7 +1,6 @@
-// Tells this machine's daemon how well the supervisor's guests are protected, for its metrics. It owns a connection of
-// its own, because a daemon of release 0.2.0 closes one on which it gets this report.
+// Tells this machine's daemon how well the supervisor's guests are protected, for its metrics.
 #pragma once
-#include "protocol/cluster/daemon_socket.h"
+#include "protocol/cluster/daemon_client.h"
 #include "protocol/event/alarm.h"
 #include "supervisor/checkpoints/guard/protections.h"
 
@@ -10,7 +9,7 @@ namespace omx {
 class ProtectionReporter {
 public:
     ProtectionReporter(const JobSetup& setup, Loop& loop, const Protections& protections)
-        : setup_(setup), loop_(loop), protections_(protections), timer_(loop, [this] { report(); }) {}
+        : setup_(setup), protections_(protections), timer_(loop, [this] { report(); }), channel_(loop) {}
 
     // It goes on by itself for as long as there are guests.
     void wake();
@@ -19,11 +18,10 @@ private:
     void report();
 
     const JobSetup& setup_;
-    Loop& loop_;
     const Protections& protections_;
 
     Alarm timer_;
-    std::optional<DaemonChannel> channel_;
+    DaemonClient channel_;
     double next_connection_ = 0;
 };
 

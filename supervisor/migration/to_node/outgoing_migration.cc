@@ -129,8 +129,7 @@ Status OutgoingMigration::take_image(Process& p) {
     disarm_tripwires(p, tids.front());
     UnfinishedWrites::rewind(p);
     OMX_TRY(step_out_of_vdsos(tids, vdsos));
-    // A node of protocol 30 has no features, and its vDSO has no code for such frames.
-    OMX_TRY(d.writes.write_frames(p, setup_.node_features.bits != 0));
+    OMX_TRY(d.writes.write_frames(p));
     bool may_be_remote = setup_.node_features.has(Feature::remote_memory) && !(p.balanced && p.steering.stays_with_sharers());
     SharingRules rules{.may_be_copied = [this](int file) { return may_map_copy(file, setup_.node_features); },
                        .why_not_exclusive = [&](int file) { return mappings_.why_not_exclusive(p, file); },

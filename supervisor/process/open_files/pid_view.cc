@@ -97,7 +97,7 @@ Status PidView::may_leave() const {
 Status PidView::may_go_to(Features of_node) const {
     if (!is_nested()) return {};
     if (!of_node.has(Feature::containers))
-        return fail("it is in a pid namespace of its own, which needs a node of release 0.4 or later");
+        return fail("it is in a pid namespace of its own, and the node runs --without=containers");
     return inner_pid() ? Status() : fail("its pid namespace cannot be seen");
 }
 

@@ -26,13 +26,13 @@ void UnfinishedWrites::rewind(DeputyProcess& p) {
     }
 }
 
-Status UnfinishedWrites::write_frames(const DeputyProcess& p, bool node_has_frames) {
+Status UnfinishedWrites::write_frames(const DeputyProcess& p) {
     for (const auto& [tid, t] : p.threads) {
         TraceeMemory memory(tid);
         user_regs_struct regs{};
         auto write = tracee::registers(tid, regs) ? woken_from_write(p.pid, regs, memory) : std::nullopt;
         if (!write || can_begin_anew(*write)) continue;
-        auto in_frame = node_has_frames ? write_rest_frame(p.pid, *write, 0, memory) : std::nullopt;
+        auto in_frame = write_rest_frame(p.pid, *write, 0, memory);
         if (!in_frame) return fail("it writes more than there is room for, and nobody has read it yet");
         in_frames_[tid] = *in_frame;
         // A socket's time-out goes on in the rest.

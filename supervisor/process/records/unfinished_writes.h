@@ -16,7 +16,7 @@ public:
     // Puts each stopped thread back where its write was interrupted.
     static void rewind(DeputyProcess&);
     // Before the process's memory is captured.
-    Status write_frames(const DeputyProcess&, bool node_has_frames);
+    Status write_frames(const DeputyProcess&);
     // Keeps in a thread's state that it was woken in a write, in case it goes on at home.
     void mark(ThreadState&) const;
     // The image as the node gets it.

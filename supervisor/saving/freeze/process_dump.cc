@@ -80,7 +80,7 @@ Result<Image> read_threads(DeputyProcess& p, const Vdsos& vdsos, const ThreadSto
     UnfinishedWrites::rewind(p);
     OMX_TRY(step_out_of_vdsos(tids, vdsos));
     UnfinishedWrites writes;
-    OMX_TRY(writes.write_frames(p, true));
+    OMX_TRY(writes.write_frames(p));
     for (auto tid : tids) {
         auto& t = *p.threads.at(tid);
         auto state = read_for_restore(t, std::chrono::steady_clock::now());
