@@ -1,5 +1,6 @@
 #include "loader/dump/common_files.h"
 #include "loader/dump/guest_capture.h"
+#include "loader/dump/held_files.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"
@@ -8,7 +9,6 @@
 #include <algorithm>
 #include <dirent.h>
 #include <fcntl.h>
-#include <filesystem>
 #include <sys/mman.h>
 #include <sys/stat.h>
 
@@ -36,26 +36,6 @@ std::vector<std::string> other_names(const ProcDir& process, const MapsEntry& e)
     return names;
 }
 
-bool is_file(const struct stat& st, const MapsEntry& e) {
-    return S_ISREG(st.st_mode) && FileId{st.st_dev, st.st_ino} == e.id();
-}
-
-// That a process has open, with their names in its directory of /proc.
-void for_each_open_file(const std::string& process, auto&& see) {
-    std::error_code gone;
-    struct stat st;
-    for (auto& entry : std::filesystem::directory_iterator(process + "/fd", gone))
-        if (cached_stat(entry.path(), st) && S_ISREG(st.st_mode)) see(st, entry.path());
-}
-
-std::vector<std::string> descriptors_on(const std::string& process, const MapsEntry& e) {
-    std::vector<std::string> names;
-    for_each_open_file(process, [&](auto& st, auto& path) {
-        if (is_file(st, e)) names.push_back("fd/" + path.filename().string());
-    });
-    return names;
-}
-
 // So that who has it open can be found by what stat says, which isn't what maps say on every file system.
 bool is_known_to_stat(const ProcDir& process, const MapsEntry& e) {
     struct stat st;
@@ -70,7 +50,9 @@ bool is_known_to_stat(const ProcDir& process, const MapsEntry& e) {
 
 UniqueFd open_common_file(const ProcDir& process, const MapsEntry& e, int access, const FoundFile* found) {
     std::vector<std::string> names{"root" + e.path, fmt::format("map_files/{:x}-{:x}", e.start, e.end)};
-    if (is_deleted(e)) std::ranges::copy(descriptors_on(process.path(), e), std::back_inserter(names));
+    if (is_deleted(e))
+        for (auto [id, number] : descriptors_by_file(HomeTid(process.pid().value)))
+            if (id == e.id()) names.push_back(fmt::format("fd/{}", number));
     for (auto& name : names) name = process.path() + "/" + name;
     if (found) names.push_back(fmt::format("/proc/self/fd/{}", found->path->get()));
     MountView mounts(HomeTid(process.pid().value));
@@ -84,14 +66,13 @@ UniqueFd open_common_file(const ProcDir& process, const MapsEntry& e, int access
 }
 
 std::optional<HomePid> Others::who_maps(const MapsEntry& e) {
-    if (!unread_) {
-        unread_ = all_processes();
-        std::ranges::reverse(*unread_);
-    }
-    for (; !mapped_.contains(e.id()) && !unread_->empty(); unread_->pop_back())
-        if (auto pid = unread_->back(); std::ranges::find(these_, pid) == these_.end())
+    auto maps_it = [&](HomePid pid) {
+        if (read_.insert(pid).second)
             for (auto& other : maps_of(pid))
                 if (other.inode != 0) mapped_.emplace(other.id(), pid);
+        return mapped_.contains(e.id());
+    };
+    if (!has_read_all_ && !mapped_.contains(e.id())) has_read_all_ = search_holders(maps_it) != HolderSearch::found;
     auto it = mapped_.find(e.id());
     return it == mapped_.end() ? std::nullopt : std::optional(it->second);
 }
@@ -101,19 +82,14 @@ bool Others::have_no_part_in(const MapsEntry& e, const ProcDir& process, int fil
     if (!is_deleted(e) || !is_known_to_stat(process, e)) return false;
     if (file >= 0 ? fstat(file, &st) < 0 || st.st_nlink > 0 : !other_names(process, e).empty()) return false;
     if (!open_) {
-        open_.emplace();
-        for (auto pid : all_processes()) {
-            if (pid.value == getpid()) continue;
-            auto its = find_unless_locked(HomeTid(pid.value), [pid] {
-                std::vector<FileId> ids;
-                for_each_open_file(fmt::format("/proc/{}", pid.value), [&](auto& opened, auto&) {
-                    ids.push_back({opened.st_dev, opened.st_ino});
-                });
-                return ids;
-            });
-            if (!its) return open_.reset(), false;
-            open_->insert(its->begin(), its->end());
-        }
+        std::multimap<FileId, int> open;
+        auto outcome = search_holders([&](HomePid pid) {
+            auto list = [pid] { return descriptors_by_file(HomeTid(pid.value)); };
+            if (auto its = pid.value == getpid() ? std::nullopt : find_unless_locked(HomeTid(pid.value), list)) open.merge(*its);
+            return false;
+        });
+        if (outcome == HolderSearch::incomplete) return false;
+        open_ = std::move(open);
     }
     return !open_->contains(e.id()) && !who_maps(e);
 }

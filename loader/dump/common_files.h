@@ -16,7 +16,7 @@ UniqueFd open_common_file(const ProcDir&, const MapsEntry&, int access, const Fo
 // to look at every process of a machine takes some milliseconds.
 class Others {
 public:
-    explicit Others(std::vector<HomePid> these) : these_(std::move(these)) {}
+    explicit Others(std::vector<HomePid> these) : these_(std::move(these)), read_(these_.begin(), these_.end()) {}
     bool are_all_but_one() const { return these_.size() == 1; }
     // One of them that has the same mapped.
     std::optional<HomePid> who_maps(const MapsEntry&);
@@ -29,9 +29,10 @@ public:
 
 private:
     std::vector<HomePid> these_;
-    std::optional<std::vector<HomePid>> unread_;
+    std::set<HomePid> read_;
+    bool has_read_all_ = false;
     std::map<FileId, HomePid> mapped_;
-    std::optional<std::set<FileId>> open_;
+    std::optional<std::multimap<FileId, int>> open_;
     std::map<MappedFileId, std::string> obstacles_;
 };
 

@@ -8,9 +8,12 @@
 #include <charconv>
 #include <climits>
 #include <memory>
+#include <set>
 
 #include "loader/os/cpu_usage.h"
+#include "loader/os/mount_kinds.h"
 #include "loader/os/process_locks.h"
+#include "loader/os/task_status.h"
 #include "loader/os/text_scan.h"
 
 namespace omx {
@@ -33,6 +36,31 @@ std::multimap<std::string, int> descriptors_by_name(HomeTid tid) {
 std::multimap<std::string, int> descriptors_unless_locked(HomeTid tid) {
     return find_unless_locked(tid, [tid] { return descriptors_by_name(tid); })
         .value_or(std::multimap<std::string, int>());
+}
+
+std::multimap<FileId, int> descriptors_by_file(HomeTid tid) {
+    std::multimap<FileId, int> all;
+    for (const auto& [name, number] : descriptors_by_name(tid)) {
+        struct stat file{};
+        if (cached_stat(fmt::format("/proc/{}/fd/{}", tid.value, number), file) && S_ISREG(file.st_mode))
+            all.emplace(FileId{file.st_dev, file.st_ino}, number);
+    }
+    return all;
+}
+
+// A process may fork and exit while the others are read. On a busy machine there are always new ones, but a holder
+// could hide only by forking and exiting in every round.
+HolderSearch search_holders(const std::function<bool(HomePid)>& is_holder) {
+    constexpr int kMaxRounds = 8;
+    const auto unanswered = unanswered_questions();
+    std::set<HomePid> seen;
+    for (int round = 0; round < kMaxRounds; round++) {
+        const auto known = seen.size();
+        for (auto pid : all_processes())
+            if (seen.insert(pid).second && is_holder(pid)) return HolderSearch::found;
+        if (seen.size() == known) break;
+    }
+    return unanswered_questions() == unanswered ? HolderSearch::none : HolderSearch::incomplete;
 }
 
 Status holds_no_fanotify(HomePid pid) {

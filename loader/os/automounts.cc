@@ -8,48 +8,24 @@
 #include <unistd.h>
 
 #include <array>
-#include <charconv>
-#include <sstream>
 #include <vector>
 
 #include "loader/os/container_root.h"
 #include "loader/os/mount_kinds.h"
+#include "loader/os/mountinfo.h"
 #include "protocol/metadata/container_paths.h"
 
 namespace omx {
 
-std::string unescape_mount_path(std::string_view text) {
-    constexpr size_t kEscapeBytes = 4;
-    constexpr int kOctal = 8;
-    std::string path;
-    while (!text.empty()) {
-        auto code = static_cast<unsigned char>(text.front());
-        bool is_escape = code == '\\' && text.size() >= kEscapeBytes;
-        if (is_escape) std::from_chars(text.data() + 1, text.data() + kEscapeBytes, code, kOctal);
-        path += static_cast<char>(code);
-        text.remove_prefix(is_escape ? kEscapeBytes : 1);
-    }
-    return path;
-}
-
 Automounts::Automounts(std::string_view mountinfo) {
     if (!mountinfo.contains(" - autofs ")) return;
-    struct Child {
-        uint64_t id = 0;
-        std::string place;
-    };
-    std::map<uint64_t, std::vector<Child>> children;
-    std::istringstream lines{std::string(mountinfo)};
-    for (std::string line; std::getline(lines, line);) {
-        uint64_t id = 0, parent = 0;
-        std::string unused, place;
-        if (!(std::istringstream(line) >> id >> parent >> unused >> unused >> place)) continue;
-        place = unescape_mount_path(place);
-        children[parent].push_back({id, place});
-        if (!line.contains(" - autofs ")) continue;
-        autofs_.insert(id);
-        places_[place] = Top::autofs;
-        last_names_.insert(place.substr(place.rfind('/') + 1));
+    std::map<uint64_t, std::vector<MountEntry>> children;
+    for (const auto& mount : parse_mountinfo(mountinfo)) {
+        children[mount.parent].push_back(mount);
+        if (mount.type != "autofs") continue;
+        autofs_.insert(mount.id);
+        places_[mount.place] = Top::autofs;
+        last_names_.insert(mount.place.substr(mount.place.rfind('/') + 1));
     }
     for (std::vector<uint64_t> parents(autofs_.begin(), autofs_.end()); !parents.empty();) {
         auto parent = parents.back();

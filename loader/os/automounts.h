@@ -36,9 +36,6 @@ private:
 // Those of this process as they are now.
 const Automounts& own_automounts();
 
-// A path as /proc/PID/mountinfo shows it, without its octal escapes.
-std::string unescape_mount_path(std::string_view);
-
 // Another name for an absolute path without links and dots, whose lookup involves no automounter. It keeps the mount
 // busy, so it must not outlive the calls that need it.
 class MountedPath {

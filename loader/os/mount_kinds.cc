@@ -12,10 +12,10 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <sstream>
 
 #include "loader/os/automounts.h"
 #include "loader/os/cpu_usage.h"
+#include "loader/os/mountinfo.h"
 #include "loader/os/process_locks.h"
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/unique_fd.h"
@@ -126,28 +126,19 @@ bool cached_stat_at(int directory, const char* path, struct stat& plain) {
 }  // namespace
 
 MountKinds::MountKinds(std::string_view mountinfo, bool is_our_namespace) {
-    std::istringstream lines{std::string(mountinfo)};
-    for (std::string line; std::getline(lines, line);) {
-        std::istringstream fields(line);
-        uint64_t id = 0;
-        unsigned major = 0, minor = 0;
-        char colon = 0;
-        std::string unused, place, type, options;
-        fields >> id >> unused >> major >> colon >> minor >> unused >> place;
-        while (fields >> unused && unused != "-") {
-        }
-        if (!(fields >> type)) continue;
-        options = line.substr(line.rfind(' ') + 1);
-        MountKind kind{.is_served = has_file_server(type, major != 0),
-                       .is_read_only = options == "ro" || options.starts_with("ro,"),
-                       .device = makedev(major, minor),
+    for (const auto& mount : parse_mountinfo(mountinfo)) {
+        const auto& type = mount.type;
+        MountKind kind{.is_served = has_file_server(type, major(mount.device) != 0),
+                       .is_read_only = mount.system_options.starts_with(",ro,"),
+                       .is_export = type == "fuse.omxsup",
+                       .device = mount.device,
                        .system = file_system_named(type)};
         // Our own root was mounted before the job, and this program's own pages may come from it.
-        if (type == "overlay") kind.is_served = !is_our_namespace || (has_servers_ && place != "/");
+        if (type == "overlay") kind.is_served = !is_our_namespace || (has_servers_ && mount.place != "/");
         if (auto same = by_device(kind.device)) kind.is_served = same->is_served;
         kind.may_be_fuse = kind.is_served && (type.starts_with("fuse") || (type == "overlay" && !is_our_namespace));
         has_servers_ |= kind.is_served && type != "autofs";
-        rows_.emplace_back(id, kind);
+        rows_.emplace_back(mount.id, kind);
     }
 }
 

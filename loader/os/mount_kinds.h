@@ -18,6 +18,7 @@ struct MountKind {
     bool is_served = true;
     bool is_read_only = false;  // No mount of this machine can write to it.
     bool may_be_fuse = false;   // It is, or it is an overlay that hides its layers.
+    bool is_export = false;     // `omxsup mount` serves it.
     dev_t device = 0;
     FileSystem system;
 };

@@ -1,6 +1,5 @@
 #include "protocol/transport/link.h"
 #include "protocol/compression/link_compression.h"
-#include "protocol/transport/frames_in_place.h"
 #include "protocol/transport/receive_buffer.h"
 #include "protocol/transport/send_queue.h"
 #include "protocol/transport/unseen_frames.h"
@@ -57,7 +56,6 @@ struct Link::Impl {
     Loop* loop;
     SendQueue queue;
     ReceiveBuffer buffer;
-    FramesInPlace in_place;
     LinkCounters counters;
     bool watching = false;              // for writability
     unsigned held = 0;                  // Togethers alive
@@ -82,7 +80,6 @@ struct Link::Impl {
     Result<std::optional<Frame>> counted(const FrameHeader&, Frame);
     Result<std::optional<Frame>> parse();
     Result<size_t> received(ssize_t got);
-    Result<std::optional<Frame>> receive_in_place();
     Result<std::optional<Frame>> receive();
     std::unexpected<Error> broken(Error);
 };
@@ -216,8 +213,7 @@ Result<std::optional<Frame>> Link::Impl::parse() {
     if (!header) return std::nullopt;
     if (auto what = complaint(*header, unseen.has_value())) return broken(std::move(*what));
     auto body = buffer.take(*header);
-    if (!body) return in_place.take_from(buffer), std::nullopt;
-    in_place.clear();
+    if (!body) return std::nullopt;
     return counted(*header, {static_cast<FrameType>(header->type), header->id, *body});
 }
 
@@ -228,34 +224,24 @@ Result<size_t> Link::Impl::received(ssize_t got) {
         counters.bytes_in += static_cast<uint64_t>(got);
         return static_cast<size_t>(got);
     }
-    bool within = buffer.unread() || in_place.has_begun();
-    if (got == 0) return broken(gone(within ? "the peer closed it within a frame" : "the peer closed it"));
+    if (got == 0) return broken(gone(buffer.unread() ? "the peer closed it within a frame" : "the peer closed it"));
     if (got != -EAGAIN) return broken(gone(std::strerror(static_cast<int>(-got))));
     if (send_error) return broken(*send_error);
     return 0;
-}
-
-Result<std::optional<Frame>> Link::Impl::receive_in_place() {
-    if (auto got = received(in_place.receive(*channel)); !got) return std::unexpected(got.error());
-    if (in_place.has_begun()) return std::nullopt;
-    return counted(in_place.header(), in_place.frame());
 }
 
 Result<std::optional<Frame>> Link::Impl::receive() {
     if (receive_error) return std::unexpected(*receive_error);
     auto frame = parse();
     if (!frame || *frame) return frame;
-    if (in_place.has_begun()) return receive_in_place();
     auto header = buffer.peek();
     auto room = buffer.room(sizeof(FrameHeader) + (header ? header->length : 0));
     if (room.empty()) return broken({"out of memory for a frame of the link", ENOMEM});
-    room = in_place.part_of(room, buffer);
     auto got = received(channel->receive(room.data(), room.size()));
     if (!got) return std::unexpected(got.error());
     if (*got == 0) return std::nullopt;
     buffer.arrived(*got);
-    frame = parse();
-    return in_place.has_begun() ? receive_in_place() : frame;
+    return parse();
 }
 
 // ---- the class itself ----
@@ -338,8 +324,6 @@ Result<std::optional<Frame>> Link::receive() {
     return impl_->receive();
 }
 
-void Link::receive_in_place(FrameType type, size_t head_bytes, Place place) { impl_->in_place.add(type, head_bytes, std::move(place)); }
-
 Result<Frame> Link::receive_wait(int timeout_ms) {
     auto deadline = Clock::now() + std::chrono::milliseconds(timeout_ms);
     for (;;) {
@@ -386,7 +370,6 @@ Status Link::resume(std::unique_ptr<Channel> channel, uint64_t frames_there, Vie
     link.send_error.reset();
     link.receive_error.reset();
     link.buffer.clear();
-    link.in_place.clear();
     iovec first{const_cast<std::byte*>(greeting.data()), greeting.size()};
     if (!greeting.empty()) link.hand_over(&first, 1);          // a new socket has room for it
     link.queue.again(link.unseen->take());

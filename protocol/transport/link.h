@@ -73,7 +73,6 @@ struct Frame {
     FrameType type;
     uint64_t id;
     View body;           // valid until the next receive() of the same link
-    View tail{};         // the end of its body, if that has been received in place: then `body` is the rest
 };
 
 // bytes: what the socket took or gave, headers included. frames_out: accepted by send(); frames_in: given by receive().
@@ -133,11 +132,6 @@ public:
     // unless resume() ends it.
     // Handle a burst without a receive too many: do { receive() … } while (has_buffered_frame()).
     Result<std::optional<Frame>> receive();
-    // Of big frames of this type all but the body's first `head_bytes` is received where `place` says, which saves a copy. It is
-    // given the frame's id, that head, and how many bytes follow. It gives memory of just so many, which must be there until that frame has
-    // come, or the link is resumed: then it is asked again. If it gives none, the frame is received as usual.
-    using Place = std::function<std::span<std::byte>(uint64_t id, View head, size_t bytes)>;
-    void receive_in_place(FrameType, size_t head_bytes, Place);
     // As receive(), but waits up to timeout_ms by poll(2): for the handshake only.
     Result<Frame> receive_wait(int timeout_ms);
     bool has_buffered_frame() const;     // receive() will give one without asking the kernel

@@ -36,15 +36,6 @@ public:
         return body;
     }
 
-    // All that there is of a frame that isn't whole. Valid until room().
-    View begun() const { return {data_.get() + begin_, unread()}; }
-    // … whose rest goes elsewhere.
-    View take_unread() {
-        auto all = begun();
-        begin_ = end_;
-        return all;
-    }
-
     // Room to receive into, enough for the rest of a frame of `frame_bytes` (header included) and often for more.
     // Empty: out of memory. The memory that a big frame will need is only reserved; pages come as its bytes do.
     std::span<std::byte> room(size_t frame_bytes) {

@@ -60,7 +60,7 @@ private:
 // … reads and checks them, and remembers what was wrong first, for the one error of a frame.
 class Take {
 public:
-    Take(FrameType type, View body, View tail = {}) : type_(type), in_(body), tail_(tail) {}
+    Take(FrameType type, View body) : type_(type), in_(body) {}
     template <class T> void operator()(T& v) { v = in_.get<T>(); }
     // Only the version's place is common to all versions, so nothing behind one that we don't speak is looked at, and
     // the reader can refuse properly. The next version may append fields. False: we don't speak it.
@@ -96,10 +96,7 @@ public:
     void file(FileKey& v) { v = FileKey::read(in_); }
     void grant(SharedGrant& v) { v = SharedGrant::read(in_); }
     void bytes(View& v) { v = in_.bytes(); }
-    void tail(View& v) {
-        v = tail_.empty() ? in_.bytes() : tail_;
-        if (!tail_.empty()) require(in_.get<uint32_t>() == tail_.size(), "its end", "is not as long as it says");
-    }
+    void tail(View& v) { v = in_.bytes(); }
     void numbers(const char* field, std::vector<uint32_t>& v) {
         auto all = in_.bytes();
         require(all.size() % sizeof(uint32_t) == 0, field, "is no list of numbers");
@@ -136,7 +133,6 @@ private:
     }
     FrameType type_;
     Reader in_;
-    View tail_;                                // where it doesn't lie behind the rest
     bool other_version_ = false, is_newer_ = false;
     std::string complaint_;
 };
@@ -429,8 +425,8 @@ void fields(auto& a, Of<MovedFrame> auto& f) {
     a.require(f.step <= MovedFrame::Step::other_node, "step", "is none that there is");
 }
 
-template <class F> Result<F> take(FrameType type, View body, View tail = {}) {
-    Take in(type, body, tail);
+template <class F> Result<F> take(FrameType type, View body) {
+    Take in(type, body);
     F f;
     fields(in, f);
     return in.result(std::move(f));
@@ -465,7 +461,6 @@ OMX_FRAME(Rejoined, rejoined)
 OMX_FRAME(UndoFrame, undo)
 OMX_FRAME(FileGet, file_get)
 OMX_FRAME_WITH_TAIL(FileData, file_data)
-Result<FileData> FileData::decode(View body, View tail) { return take<FileData>(FrameType::file_data, body, tail); }
 OMX_FRAME(FileDone, file_done)
 OMX_FRAME(SharedFrame, shared)
 OMX_FRAME(SharedDone, shared_done)

@@ -217,8 +217,6 @@ struct FileData {
     void encode_head(Writer&) const;
     View tail() const { return data; }
     static Result<FileData> decode(View);
-    static constexpr size_t kHeadBytes = 25;
-    static Result<FileData> decode(View body, View tail);       // of a Frame that may have been received in place
 };
 struct FileDone { uint64_t handle = 0; void encode(Writer&) const; static Result<FileDone> decode(View); };
 struct FreezeFrame {
@@ -367,7 +365,7 @@ struct ClockFrame {
 // `key` decides whether the node's cache may answer: two equal keys of one home mean equal content.
 // cacheable is false for files changed within the last two clock ticks (racy-git rule) or that somebody writes.
 struct FileKey {
-    uint64_t handle = 0;            // for FileGet, valid until FileDone
+    uint64_t handle = 0;            // for requests of its content, valid until FileDone
     uint64_t device = 0, inode = 0, bytes = 0;
     int64_t mtime_ns = 0, ctime_ns = 0;
     bool cacheable = false;

@@ -17,7 +17,7 @@ namespace omx {
 
 Worker::Worker(WorkerSetup setup, Loop& loop, Link& link)
     : setup_(std::move(setup)), loop_(loop), link_(link), clocks_(std::move(setup_.clocks)),
-      contents_(link, std::move(setup_.cache), std::move(setup_.big_pages), std::bind_front(&PieceReader::read_mapped, &pieces_)),
+      contents_(link, std::move(setup_.cache), std::bind_front(&PieceReader::read_mapped, &pieces_)),
       lazy_files_(link, setup_.lazy_bytes, std::bind_front(&PieceReader::read_mapped, &pieces_)), shared_copies_(link) {
     // The order of their handlers: journals are replayed first, and one-way calls are flushed after the components that queue them.
     enlist(registry_, journals_, clones_, files_, descriptors_, delegations_, fast_path_, remote_accesses_, destination_, one_way_,
@@ -128,10 +128,6 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::mapping: return mappings_.on_messages(f.body);
         case FrameType::shared: return dispatch(f, mappings_, &GuestMappings::on_shared);
         case FrameType::shared_over: return dispatch(f, mappings_, &GuestMappings::on_shared_over);
-        case FrameType::file_data: {
-            auto m = FileData::decode(f.body, f.tail);
-            return m ? on_file_data(f.id, *m) : session_.link_ended(m.error());
-        }
         case FrameType::pieces:
             if (!pieces_.on_frame(f.body, [this](auto& named) { delegations_.name_content(named.delegation, named.content); }))
                 session_.link_ended({"home sent a pieces frame that makes no sense", EPROTO});
@@ -144,10 +140,7 @@ void Worker::on_frame(const Frame& f) {
     }
 }
 
-void Worker::on_file_data(uint64_t request, const FileData& data) {
-    auto fine = LazyFiles::ours(request) ? lazy_files_.on_data(request, data) : contents_.on_data(request, data);
-    if (!fine) session_.link_ended(fine.error());
-}
+void Worker::on_file_data(uint64_t, const FileData&) {}
 
 void Worker::on_cache(View body) {
     auto take = [this]<class Message>(const Message& message) {

@@ -1,5 +1,6 @@
 // Feeds broken bodies to every frame decoder and broken streams to a link. fuzz_frames SECONDS [SEED]
-#include "remote/files/contents/cache_socket.h"
+#include "protocol/security/hex.h"
+#include "remote/files/contents/cache_connection.h"
 #include "loader/os/cpu.h"
 #include "protocol/metadata/process_facts.h"
 #include "protocol/transport/link.h"
@@ -174,12 +175,10 @@ bool try_decoders(Random& random) {
         default: break;
     }
     // Decoders without an encode(Writer&) of this shape.
-    CacheRequest request{random() % 2 ? CacheOperation::find : CacheOperation::store, FileKey{.bytes = random() >> 1}};
-    auto body = random() % 2 ? request.encode() : CacheAnswer{random() % 2 == 0}.encode();
+    auto body = to_bytes(CacheRequest{CacheRequest::Operation::store, {.bytes = random() >> 1}});
     mutate(body, random);
     body.shrink_to_fit();
-    bool accepted = CacheRequest::decode(View(body)).has_value();
-    accepted |= CacheAnswer::decode(View(body)).has_value();
+    bool accepted = from_bytes<CacheRequest>(body).has_value();
     auto data = noise(random, 100);
     Bytes messages;
     codec::append<cache::FromHome>(messages, cache::ProgramState{.directory = data, .descriptors = {{}, {}}});

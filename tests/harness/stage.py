@@ -58,7 +58,7 @@ NETWORKS = {"broken": BreakingNetwork, "far": DistantNetwork}
 for mode, skew in {"skewed": "0,86400", "hour-ahead": "3600"}.items():
     MODES[mode] = ["--on"]
     NODE_OPTIONS[mode] = ("--test-skew=" + skew,)
-for what in ("procmap-query", "sync-wake-up", "waitid", "cache", "userfaultfd", "big-pages", "lent-memory", "precopy", "rooms",
+for what in ("procmap-query", "sync-wake-up", "waitid", "cache", "userfaultfd", "lent-memory", "precopy", "rooms",
              "write-tracking", "quiet-clones", "killable-recv"):
     MODES["without-" + what] = ["--on"]
     NODE_OPTIONS["without-" + what] = ("--without=" + what,)

@@ -136,11 +136,11 @@ def case_an_idle_job_gives_its_large_pipes_back(ctx):
     end(ctx, guest)
 
 
-def case_a_large_file_that_the_job_has_not_used_is_not_held(ctx):
-    paths = [users_file(ctx, "large", bytes(MIB)), *(users_file(ctx, name, b"text") for name in "abcdef")]
+def case_a_file_that_the_job_has_not_used_is_not_held(ctx):
+    paths = [users_file(ctx, name, b"text") for name in ("unused", *"abcdef")]
     write_back(paths)
     let_age(paths[-1], 1.05)
     guest = Guest(ctx)
     guest.does(LOOKS_AROUND + "\nfor name in 'abcdef' * 2: open(name).read()")
-    ctx.expect(not supervisor_has(guest, os.path.join(ctx.stage.work, "large")), "the supervisor holds it")
+    ctx.expect(not supervisor_has(guest, str(paths[0])), "the supervisor holds it")
     end(ctx, guest)

@@ -113,7 +113,7 @@ def case_containers_with_equal_pids_share_a_node_and_leave_nothing_there(ctx):
 
 def case_a_container_that_cannot_leave_runs_at_home(ctx):
     pids = CONTAINERS["pids"]
-    for container, options, why in (pids, ["--without=containers"], "release 0.4"), (pids * 2, [], "another container"):
+    for container, options, why in (pids, ["--without=containers"], "--without"), (pids * 2, [], "another container"):
         stays = stats_of(ctx, [*container, "/usr/bin/readlink", "/proc/self"], *options)["processes"]
         seen = [(stay["where"], why in stay["reason"]) for stay in stays if "readlink" in stay["program"]]
         ctx.expect(seen == [("home", True)], stays)
@@ -136,7 +136,7 @@ def case_imports_in_a_container_do_not_cost_a_round_trip_each(ctx):
         return many - few
     in_image, in_mounts = map(cost, (with_image(image), CONTAINERS["pids"]))
     ctx.expect(in_image < count, f"{count} imports from an image cost {in_image} round trips")
-    # The user's own files are sent ahead only for a while. After that, three of an import's twelve calls reach home.
+    # Three of an import's twelve calls reach home.
     ctx.expect(in_mounts < 4 * count, f"{count} imports from a local mount cost {in_mounts} round trips")
 
 

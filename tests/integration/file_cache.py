@@ -19,21 +19,12 @@ def make_tree(ctx, top, names, size_of):
     return [users_file(ctx, f"{top}/{name}", random.Random(name).randbytes(size_of(name))) for name in names][-1]
 
 
-def can_pin_new_files(ctx):
-    """Before the job has used them. That takes cachestat, and a file system on which stores set the ctime."""
-    has_cachestat = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 5)
-    return has_cachestat and subprocess.check_output(["stat", "-fc%T", ctx.stage.work]).strip() != b"tmpfs"
-
-
-def case_a_walk_is_sent_ahead_and_a_second_job_fetches_nothing(ctx):
-    names = [f"{number // 100}/{number // 20}/{number}" for number in range(600)]
-    last = make_tree(ctx, "tree", names, lambda name: 5000)
+def case_a_second_job_fetches_nothing(ctx):
+    names = [str(number) for number in range(50)]
+    last = make_tree(ctx, "tree", names, lambda name: 100_000)
     write_back(os.path.join(ctx.stage.work, "tree", name) for name in names)
-    let_age(last, 1)
+    let_age(last, 0.05)
     first, second = (stats_of(ctx, ["grep", "-rc", "x", "tree"]) for _ in range(2))
-    for stats in first, second:
-        ctx.expect(stats["round_trips"] < 400 or not can_pin_new_files(ctx),
-                   f"{stats['round_trips']} round trips for 600 files")
     fetched = [stats["calls"]["read"]["bytes_to_node"] for stats in (first, second)]
     is_lasting = subprocess.check_output(["stat", "-fc%T", ctx.stage.work]).strip() not in (b"tmpfs", b"overlayfs")
     ctx.expect(not is_lasting or fetched[1] * 10 < fetched[0], f"the jobs have fetched {fetched} bytes")

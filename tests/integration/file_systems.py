@@ -124,7 +124,7 @@ def case_a_job_sees_its_own_writes_to_old_files(ctx):
     paths = [users_file(ctx, str(number), b"old") for number in range(20)]
     for path in paths:
         os.utime(path, (time.time(), 1))
-    let_age(paths[-1], 1.05)  # Newer files are not sent ahead.
+    let_age(paths[-1], 0.05)
     sees_its_own_writes(ctx, [path.name for path in paths])
 
 

@@ -1,8 +1,6 @@
 #include <doctest/doctest.h>
 #include <fcntl.h>
 
-#include <sstream>
-
 #include "loader/os/automounts.h"
 #include "supervisor/files/cache/mount_table.h"
 
@@ -38,7 +36,7 @@ TEST_CASE("automounts: a path is managed as far as its last name on autofs") {
 }
 
 TEST_CASE("automounts: only the one in which the job has started is kept busy") {
-    std::istringstream lines{std::string(kMountsOfLab)};
+    const std::string lines(kMountsOfLab);
     const MountTable table(lines, {}, "/home/ann b/src");
     for (uint64_t id : {3, 10}) CHECK(table.find(id).value_or(MountTraits{.may_pin = false}).may_pin);
     for (uint64_t id : {6, 7, 8}) {
@@ -48,7 +46,7 @@ TEST_CASE("automounts: only the one in which the job has started is kept busy") 
 }
 
 TEST_CASE("automounts: a file system that is not cached gives only the way to one that is") {
-    std::istringstream lines{std::string(kMountsOfLab)};
+    const std::string lines(kMountsOfLab);
     const MountTable table(lines, {});
     for (uint64_t id : {1, 11})
         CHECK(table.find(id).value_or(MountTraits()).names == MountTraits::Names::ways_to_mounts);

@@ -1,7 +1,6 @@
 // The node's parts of the file cache that need no guest.
 #include <doctest/doctest.h>
 
-#include "remote/files/contents/small_files.h"
 #include "remote/process/state/descriptor_table.h"
 #include "remote/process/state/mask_changes.h"
 
@@ -20,20 +19,6 @@ DescriptorTable with_standard_descriptors() {
     DescriptorTable table;
     table.reconcile({{0, confined()}, {1, confined()}, {2, confined()}}, 16);
     return table;
-}
-
-FileKey key_of_size(uint64_t inode, uint64_t bytes) { return {.inode = inode, .bytes = bytes, .cacheable = true}; }
-
-void store(SmallFiles& files, const std::string& owner, const FileKey& key) {
-    FileBatch batch;
-    batch.add(key, Bytes(key.bytes));
-    files.store(owner, FileBatch::from_file(batch.to_file().get()));
-}
-
-bool has(SmallFiles& files, const std::string& owner, const FileKey& key) {
-    FileBatch wanted;
-    wanted.add(key, {});
-    return files.find(owner, wanted).bytes() > key.bytes;
 }
 
 }  // namespace
@@ -91,29 +76,4 @@ TEST_CASE("mask changes: only signals that are known not to be pending are unblo
     changes.on_reply();
     changes.on_report({2});
     CHECK(changes.change(3, 0, true, 2));
-}
-
-TEST_CASE("small files: each owner finds its own, and the user with the greatest share gives way") {
-    SmallFiles files(100'000);
-    store(files, "1@home", key_of_size(1, 1000));
-    CHECK(has(files, "1@home", key_of_size(1, 1000)));
-    CHECK_FALSE(has(files, "2@home", key_of_size(1, 1000)));
-    CHECK_FALSE(has(files, "1@other", key_of_size(1, 1000)));
-    for (uint64_t inode = 0; inode < 100; inode++) store(files, "2@home", key_of_size(inode, 10'000));
-    CHECK(files.bytes_held() <= 100'000);
-    CHECK(has(files, "1@home", key_of_size(1, 1000)));
-    CHECK(has(files, "2@home", key_of_size(99, 10'000)));
-    CHECK_FALSE(has(files, "2@home", key_of_size(0, 10'000)));
-}
-
-TEST_CASE("small files: a batch is taken only from memory, and a content only at its key's size") {
-    std::array<int, 2> ends{};
-    REQUIRE(pipe(ends.data()) == 0);
-    UniqueFd reader(ends[0]), writer(ends[1]);
-    CHECK(FileBatch::from_file(reader.get()).bytes() == 0);
-    SmallFiles files(100'000);
-    FileBatch batch;
-    batch.add(key_of_size(1, 10), Bytes(9));
-    files.store("1@home", batch);
-    CHECK(files.bytes_held() == 0);
 }

@@ -21,23 +21,26 @@ struct Fixture {
         REQUIRE(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) == 0);
         node = std::make_unique<Link>(plain_channel(UniqueFd(ends[0])), *loop);
         home = std::make_unique<Link>(plain_channel(UniqueFd(ends[1])), *loop);
-        files = std::make_unique<LazyFiles>(*node);
+        limit_to(UINT64_MAX);
     }
-    struct Asked { uint64_t id = 0, handle = 0, offset = 0, bytes = 0; };
+    struct Asked { uint64_t offset = 0, bytes = 0; PartSink sink; };
+    std::deque<Asked> reads;
+    void limit_to(uint64_t bytes) {
+        files = std::make_unique<LazyFiles>(*node, bytes, [this](auto&, uint64_t from, uint64_t end, PartSink sink) {
+            reads.push_back({from, end - from, sink});
+        });
+    }
     Asked asked() {
-        auto frame = home->receive_wait(1000);
-        REQUIRE(frame);
-        REQUIRE(frame->type == FrameType::file_get);
-        auto get = FileGet::decode(frame->body);
-        REQUIRE(get);
-        return {frame->id, get->handle, get->offset, get->bytes};
+        REQUIRE_FALSE(reads.empty());
+        auto first = reads.front();
+        reads.pop_front();
+        return first;
     }
-    bool silent() { return !home->receive()->has_value(); }
-    Status answer(const Asked& a, uint64_t from, std::string_view text, bool last = true, int32_t error = 0) {
-        return files->on_data(a.id, {.handle = a.handle, .offset = from, .error = error, .last = last,
-                                     .data = std::as_bytes(std::span(text))});
+    bool silent() { return reads.empty(); }
+    void answer(const Asked& a, uint64_t from, std::string_view text, bool last = true, int32_t error = 0) {
+        a.sink({.offset = from, .error = error, .is_last = last, .data = std::as_bytes(std::span(text))});
     }
-    Status answer(const Asked& a) { return answer(a, a.offset, std::string(a.bytes, 'x')); }
+    void answer(const Asked& a) { answer(a, a.offset, std::string(a.bytes, 'x')); }
     Asked touch(LazyFile& file, uint64_t at) {
         file.want(at, at + 1, [](Status) {});
         return asked();
@@ -60,7 +63,7 @@ TEST_CASE("a probe of a big file costs one small read") {
     auto asked = f.asked();
     CHECK(asked.offset == 5000 * kMib + 64 * kKib);
     CHECK(asked.bytes == 64 * kKib);
-    CHECK(f.answer(asked));
+    f.answer(asked);
     CHECK(came == 1);
     CHECK(file->here(5000 * kMib + 64 * kKib, 5000 * kMib + 128 * kKib));
     CHECK_FALSE(file->here(5000 * kMib, 5000 * kMib + 1));
@@ -76,7 +79,7 @@ TEST_CASE("who reads on gets twice as much each time") {
     for (; at < 64 * kMib; reads++) {
         auto asked = f.touch(*file, at);
         CHECK(asked.offset == at);
-        CHECK(f.answer(asked));
+        f.answer(asked);
         at += asked.bytes;
         greatest = std::max(greatest, asked.bytes);
     }
@@ -97,27 +100,26 @@ TEST_CASE("what is on its way is not asked for again") {
     file->want(0, 100 * kKib, done);
     auto rest = f.asked();
     CHECK(rest.offset == 64 * kKib);
-    CHECK(f.answer(asked));
+    f.answer(asked);
     CHECK(came == 2);
-    CHECK(f.answer(rest));
+    f.answer(rest);
     CHECK(came == 3);
 }
 
-TEST_CASE("a page is there when all of it is") {
+TEST_CASE("a range comes in parts, of which the last may end within a page") {
     Fixture f;
     auto file = *f.files->open({.handle = 1, .bytes = 10'000});
     bool came = false;
     file->want(0, 10'000, [&](Status) { came = true; });
     auto asked = f.asked();
     CHECK(asked.bytes == 10'000);
-    CHECK(f.answer(asked, 0, std::string(5000, 'a'), false));
+    f.answer(asked, 0, std::string(4096, 'a'), false);
     CHECK(file->here(0, 4096));
     CHECK_FALSE(file->here(0, 5000));
-    CHECK(f.answer(asked, 5000, std::string(100, 'b'), false));
-    CHECK(f.answer(asked, 5100, std::string(4900, 'c'), true));
+    f.answer(asked, 4096, std::string(5904, 'b'), true);
     CHECK(came);
-    CHECK(text_at(*file, 4998, 4) == "aabb");
-    CHECK(text_at(*file, 9998, 10) == "cc");
+    CHECK(text_at(*file, 4094, 4) == "aabb");
+    CHECK(text_at(*file, 9998, 10) == "bb");
 }
 
 TEST_CASE("a file that became shorter ends there") {
@@ -126,7 +128,7 @@ TEST_CASE("a file that became shorter ends there") {
     int came = 0;
     auto done = [&](Status got) { came += got.has_value(); };
     file->want(0, 1, done);
-    CHECK(f.answer(f.asked(), 0, "short"));
+    f.answer(f.asked(), 0, "short");
     file->want(100 * kKib, 200 * kKib, done);
     CHECK(came == 2);
     CHECK(f.silent());
@@ -138,18 +140,8 @@ TEST_CASE("a piece that home can't read fails for who waits for it") {
     auto file = *f.files->open({.handle = 1, .bytes = kMib});
     std::string why;
     file->want(0, 1, [&](Status got) { why = got ? "" : got.error().what; });
-    CHECK(f.answer(f.asked(), 0, "", true, EIO));
+    f.answer(f.asked(), 0, "", true, EIO);
     CHECK(why == "home can't read a mapped file: Input/output error");
-}
-
-TEST_CASE("pieces that nobody asked for are refused") {
-    Fixture f;
-    auto file = *f.files->open({.handle = 1, .bytes = kMib});
-    auto asked = f.touch(*file, 0);
-    CHECK_FALSE(f.answer(asked, 4096, "x"));
-    CHECK_FALSE(f.answer({asked.id, 2, 0, 0}, 0, "x"));
-    CHECK_FALSE(f.answer(asked, 0, std::string(asked.bytes + 1, 'x')));
-    CHECK(f.answer({asked.id + 100, 1, 0, 0}, 0, "x"));          // of a file that has gone
 }
 
 TEST_CASE("guests share a big file while its content is the same, and home may close it when none has it") {
@@ -176,31 +168,31 @@ TEST_CASE("guests share a big file while its content is the same, and home may c
     frame = f.home->receive_wait(1000);
     REQUIRE(frame);
     CHECK(FileDone::decode(frame->body)->handle == 1);
-    CHECK(f.answer(asked));                                       // it was on its way
+    f.answer(asked);                                       // it was on its way
 }
 
 TEST_CASE("of big files the oldest pieces go when there are too many, and come again when they are touched") {
     Fixture f;
-    f.files = std::make_unique<LazyFiles>(*f.node, 128 * kKib);
+    f.limit_to(128 * kKib);
     uint64_t bytes = 100 * kMib + 5;
     auto file = *f.files->open({.handle = 1, .bytes = bytes});
-    for (uint64_t at : {bytes - 1, 10 * kMib, 20 * kMib, 30 * kMib}) CHECK(f.answer(f.touch(*file, at)));
+    for (uint64_t at : {bytes - 1, 10 * kMib, 20 * kMib, 30 * kMib}) f.answer(f.touch(*file, at));
     CHECK_FALSE(file->here(bytes - 1, bytes));                     // no page that holds zeroes is left of its end
     CHECK_FALSE(file->here(10 * kMib, 10 * kMib + 1));
     CHECK(file->here(20 * kMib, 20 * kMib + 64 * kKib));
     CHECK(file->here(30 * kMib, 30 * kMib + 64 * kKib));
-    CHECK(f.answer(f.touch(*file, bytes - 1)));
+    f.answer(f.touch(*file, bytes - 1));
     CHECK(text_at(*file, static_cast<off_t>(bytes - 5), 9) == "xxxxx");
 }
 
 TEST_CASE("who waits for more of a big file than may be here gets all of it") {
     Fixture f;
-    f.files = std::make_unique<LazyFiles>(*f.node, 64 * kKib);
+    f.limit_to(64 * kKib);
     auto file = *f.files->open({.handle = 1, .bytes = 100 * kMib});
     bool came = false;
     file->want(0, kMib, [&](Status got) { came = got.has_value(); });
     auto asked = f.asked();
-    for (uint64_t at = 0; at < kMib; at += 64 * kKib) CHECK(f.answer(asked, at, std::string(64 * kKib, 'x'), at + 64 * kKib == kMib));
+    for (uint64_t at = 0; at < kMib; at += 64 * kKib) f.answer(asked, at, std::string(64 * kKib, 'x'), at + 64 * kKib == kMib);
     CHECK(came);
     CHECK(file->here(0, kMib));
 }

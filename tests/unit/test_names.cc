@@ -26,7 +26,6 @@ struct Node {
     explicit Node(std::function<MountTable()> mounts = MountTable::of_this_process) : home(pins, inotify, std::move(mounts)) {}
     void hear() {
         home.look();
-        home.poll_files();
         Bytes body;
         Writer w(body);
         auto told_now = home.take_news();
@@ -230,7 +229,8 @@ TEST_CASE("names: a file that is watched is taken back by whatever changes it, u
         do REQUIRE(stat((d / "file").c_str(), &facts) == 0);
         while (!has_distinct_ctime(facts));
         REQUIRE(node.kind(d / "file") == NameKind::file);
-        return node.home.tell_files(d.path, std::vector<std::string>{"file"}, {.pins = true}) == 1 && is_told();
+        node.home.tell_file(d / "file", {.pins = true});
+        return is_told();
     };
     REQUIRE(watched());
     CHECK(is_told());
@@ -286,8 +286,8 @@ TEST_CASE("names: a pin stays open until the node has released it, and the oldes
     Node node;
     ask_a_little(node);
     REQUIRE(node.kind(d / "0") == NameKind::file);
-    for (size_t first = 0; first < 96; first += 16) {
-        CHECK(node.home.tell_files(d.path, std::span(names).subspan(first), {.pins = true}) == 16);
+    for (const auto& name : std::span(names).first(96)) {
+        node.home.tell_file(d / name, {.pins = true});
         node.hear();
     }
     CHECK(node.tree.find(d / "0", "", true).pin == 0);
@@ -302,79 +302,31 @@ TEST_CASE("names: a pin stays open until the node has released it, and the oldes
     CHECK_FALSE(node.pins.find(pin));
 }
 
-namespace {
-// Files that no guest has asked for, old enough to be sent ahead.
-struct Neighbours {
+TEST_CASE("names: a file is cached only while it has no writer, and its neighbours are left alone") {
     Directory d;
+    for (auto name : {"neighbour", "mapped", "clean"}) d.make(name);
+    struct stat facts;
+    do REQUIRE(stat((d / "clean").c_str(), &facts) == 0);
+    while (!has_distinct_ctime(facts));
+    if (other_writers_of(UniqueFd(open((d / "clean").c_str(), O_RDONLY)).get()) != OtherWriters::none) return;
+    void* page = mmap(nullptr, 1, PROT_WRITE, MAP_SHARED, UniqueFd(open((d / "mapped").c_str(), O_RDWR)).get(), 0);
+    REQUIRE(page != MAP_FAILED);
     Node node;
-    std::vector<std::string> names{"clean", "large", "mapped", "opened"};
-    Neighbours() {
-        for (auto& name : names) d.make(name);
-        std::ofstream(d / "large") << std::string(300 << 10, 'x');
-        for (auto& name : names) REQUIRE(fsync(UniqueFd(open((d / name).c_str(), O_RDONLY)).get()) == 0);
-        ask_a_little(node);
+    ask_a_little(node);
+    for (auto name : {"clean", "mapped"}) {
+        REQUIRE(node.kind(d / name) == NameKind::file);
+        node.home.tell_file(d / name, {.pins = true});
     }
-    void send(bool pins) {
-        usleep(1'050'000);       // Nothing but time makes a ctime old.
-        REQUIRE(node.kind(d / "clean") == NameKind::file);
-        node.home.tell_files(d.path, names, {.pins = pins, .neighbour_of = 0});
-        node.hear();
-    }
-    NameTree::Found told(std::string_view name) { return node.tree.find(d / name, "", true); }
-    char* map(std::string_view name) {
-        void* page = mmap(nullptr, 1, PROT_WRITE, MAP_SHARED, UniqueFd(open((d / name).c_str(), O_RDWR)).get(), 0);
-        REQUIRE(page != MAP_FAILED);
-        return static_cast<char*>(page);
-    }
-    bool can_be_pinned() {
-        UniqueFd file(open((d / "clean").c_str(), O_RDONLY));
-        struct stat facts;
-        return fstat(file.get(), &facts) == 0 && make_stores_stamp_at_once(file.get(), facts) && has_no_other_writer(file.get());
-    }
-};
-}  // namespace
-
-TEST_CASE("names: a file that the job has not used gets no lease, and is polled for a few frames instead") {
-    for (bool pins : {false, true}) {
-        Neighbours n;
-        if (!n.can_be_pinned()) return;
-        auto page = n.map("mapped");
-        n.send(pins);
-        // A lease would have been refused for this one.
-        REQUIRE(n.told("mapped").facts);
-        CHECK((n.told("mapped").pin != 0) == pins);
-        *page = '!';
-        n.node.hear();
-        CHECK_FALSE(n.told("mapped").facts);
-        munmap(page, 1);
-        // Only a lease could show that this open is for reading.
-        REQUIRE(n.told("opened").facts);
-        UniqueFd(open((n.d / "opened").c_str(), O_RDONLY)).reset();
-        n.node.hear();
-        CHECK_FALSE(n.told("opened").facts);
-        CHECK(n.told("clean").facts);
-        for (int frame = 0; frame < 20; frame++) n.node.hear();
-        CHECK_FALSE(n.told("clean").facts);
-        CHECK(n.node.pins.active() == 0);
-    }
-}
-
-TEST_CASE("names: only small files are pinned ahead, and one stays if a guest opens it and it has no writer") {
-    Neighbours n;
-    if (!n.can_be_pinned()) return;
-    auto page = n.map("mapped");
-    n.send(true);
-    CHECK(n.told("large").facts);
-    CHECK(n.told("large").pin == 0);
-    for (auto name : {"clean", "mapped"}) n.node.home.note_open(n.told(name).pin);
-    for (int frame = 0; frame < 20; frame++) n.node.hear();
-    CHECK(n.told("clean").pin != 0);
-    CHECK(n.told("mapped").pin == 0);
+    CHECK(node.find(d / "clean").pin != 0);
+    CHECK_FALSE(node.find(d / "mapped").facts);
+    CHECK_FALSE(node.find(d / "neighbour").facts);
+    UniqueFd writer(open((d / "clean").c_str(), O_RDWR));
+    CHECK_FALSE(node.find(d / "clean").facts);
     munmap(page, 1);
 }
 
 TEST_CASE("names: a mount's options say what may be cached") {
-    std::istringstream lines("1 0 8:1 / / rw,relatime shared:1 - ext4 /dev/a rw\n"
+    const std::string lines("1 0 8:1 / / rw,relatime shared:1 - ext4 /dev/a rw\n"
                              "2 1 0:2 / /home rw,relatime - nfs4 a:/ rw,vers=4.2\n"
                              "3 1 0:3 / /a rw - nfs a:/ rw,acregmin=0,acdirmin=0,noac\n"
                              "4 1 0:4 / /b rw - nfs a:/ rw,lookupcache=pos\n"

@@ -46,8 +46,6 @@ private:
 struct End {
     std::unique_ptr<Link> link;
     uint64_t urgent_sent = 0, bulk_sent = 0, urgent_got = 0, bulk_got = 0;
-    Bytes place;                                             // for the ends of big bulk frames, now and then
-    uint64_t in_place = 0;
 
     void send(Random& random) {
         size_t size = random() % 8 ? random() % 200 : random() % 300'000;
@@ -72,10 +70,8 @@ struct End {
             if ((*frame)->type == FrameType::seen) continue;
             auto& next = (*frame)->type == FrameType::ping ? urgent_got : bulk_got;
             REQUIRE((*frame)->id == next);
-            Bytes body((*frame)->body.begin(), (*frame)->body.end());
-            body.insert(body.end(), (*frame)->tail.begin(), (*frame)->tail.end());
+            auto body = (*frame)->body;
             REQUIRE(std::memcmp(body.data(), content(next, body.size() - sizeof next).data(), body.size()) == 0);
-            in_place += (*frame)->tail.data() == place.data() && !place.empty();
             ++next;
         }
     }
@@ -90,13 +86,7 @@ struct Ends {
         auto [x, y] = connection();
         a.link = std::make_unique<Link>(std::move(x), *loop);
         b.link = std::make_unique<Link>(std::move(y), *loop);
-        for (auto end : {&a, &b}) {
-            end->link->keep_unseen();
-            end->link->receive_in_place(FrameType::file_data, 25, [end](uint64_t id, View, size_t bytes) {
-                end->place.assign(id % 3 ? bytes : 0, std::byte{});
-                return std::span(end->place);
-            });
-        }
+        for (auto end : {&a, &b}) end->link->keep_unseen();
     }
     std::pair<std::unique_ptr<Channel>, std::unique_ptr<Channel>> connection() {
         int ends[2];
@@ -158,19 +148,7 @@ TEST_CASE("rejoin: whenever connections break, every frame arrives once and in o
         }
         ends.reconnect();
         ends.finish();
-        CHECK(ends.a.in_place + ends.b.in_place > 0);
     }
-}
-
-TEST_CASE("rejoin: a piece of a file that was received in place is decoded with its end, if that is as long as it says") {
-    Bytes head, data(100'000, std::byte{7});
-    Writer w(head);
-    FileData{.handle = 3, .offset = 4096, .data = View(data)}.encode_head(w);
-    CHECK(head.size() == FileData::kHeadBytes);
-    auto piece = FileData::decode(View(head), View(data));
-    REQUIRE(piece);
-    CHECK((piece->offset == 4096 && piece->data.data() == data.data() && piece->data.size() == data.size()));
-    CHECK_FALSE(FileData::decode(View(head), View(data).first(99'999)));
 }
 
 TEST_CASE("rejoin: who only listens says now and then what it has received") {

@@ -6,6 +6,9 @@
 #include "protocol/wire/kill_kind.h"
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/files/contents/file_server.h"
+#include "supervisor/files/delegation/delegation_server.h"
+#include "supervisor/files/delegation/late_writes.h"
+#include "supervisor/files/pieces/piece_sender.h"
 #include "supervisor/links/control/migration_requests.h"
 #include "supervisor/links/group/supervisor_group.h"
 #include "supervisor/links/node/job_report.h"
@@ -45,6 +48,11 @@ struct Services : LinkPair {
                          .hear_link = [] { return false; }}};
     OldCopies old_copies{link, session};
     FileServer files{link, stats, kept, table, session, JobLimits().files};
+    SharedFiles shared{[](HomePid) { return true; }};
+    LateWrites late_writes{*loop, table, report, {}};
+    DelegationServer delegations{setup, *loop,   link,        stats, shared, kept, late_writes.output(),
+                                 table, session, late_writes, {}};
+    PieceSender sender{link, stats, session, files, delegations};
     DeputyProcess& process = add(table, kPid);
 
     uint64_t serve(std::string_view text) {
@@ -151,22 +159,24 @@ TEST_CASE_FIXTURE(Services, "a guest is killed once, but not before the node has
     CHECK_FALSE(old_copies.has_late_image(kOtherPid));
 }
 
-TEST_CASE_FIXTURE(Services, "the file server sends the range that the node asks for") {
-    files.on_file_get(7, {.handle = serve("one two three"), .offset = 4, .bytes = 3});
+TEST_CASE_FIXTURE(Services, "a file_get is answered with its range") {
+    sender.on_file_get(7, {.handle = serve("one two three"), .offset = 4, .bytes = 3});
+    sender.send_some();
     auto frame = sent(FrameType::file_data);
-    auto piece = FileData::decode(frame.body, frame.tail).value();
+    auto piece = FileData::decode(frame.body).value();
     CHECK(frame.id == 7);
     CHECK(piece.last);
     CHECK(std::string_view(reinterpret_cast<const char*>(piece.data.data()), piece.data.size()) == "two");
-    CHECK(files.transfer_count() == 0);
+    CHECK(sender.open_gets() == 0);
     CHECK(stats.files_fetched == 1);
 }
 
-TEST_CASE_FIXTURE(Services, "a node that asks for a released file is given up") {
+TEST_CASE_FIXTURE(Services, "a node that asks for a released file gets an error") {
     auto released = serve("secret"), other = serve("text");
     files.release_file(released);
     CHECK(files.named_files().contains(other));
-    files.on_file_get(1, {.handle = released, .offset = 0, .bytes = 6});
-    CHECK(has_sent_nothing());
-    CHECK(session.last_words().contains("unknown handle"));
+    sender.on_file_get(1, {.handle = released, .offset = 0, .bytes = 6});
+    sender.send_some();
+    auto piece = FileData::decode(sent(FrameType::file_data).body).value();
+    CHECK((piece.error == EBADF && piece.last && piece.data.empty()));
 }

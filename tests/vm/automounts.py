@@ -33,7 +33,7 @@ def replace_source(text: str) -> None:
     for number in range(100):
         (SOURCE / f"tree/{number}").write_text(text)
     subprocess.run(f"chown -R {USER} {SOURCE}; sync", shell=True, check=True)
-    time.sleep(1.1)  # Newer files are not sent ahead.
+    time.sleep(1.1)  # A file is cached only once its ctime is in the past.
     subprocess.run(f"cat {SOURCE}/tree/* >/dev/null", shell=True, check=True)  # Later reads keep the access times.
 
 

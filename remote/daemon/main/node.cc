@@ -9,7 +9,7 @@
 #include "remote/daemon/admin/node_admin.h"
 #include "remote/daemon/admin/service_notifier.h"
 #include "remote/base/node_log.h"
-#include "remote/files/contents/file_cache.h"
+#include "remote/files/contents/content_cache.h"
 #include "loader/os/scheduling.h"
 #include "protocol/transport/hang_up.h"
 #include "protocol/transport/link.h"
@@ -66,17 +66,10 @@ struct Session {
     std::optional<HostedJob> job;
 };
 
-std::optional<BigPageFiles> big_pages(const NodeOptions& options) {
-    if (std::ranges::find(options.without, "big-pages") != options.without.end()) return std::nullopt;
-    auto files = make_big_page_files();
-    if (!files) OMX_DEBUG("the file cache: {}", files.error().what);
-    return files ? std::optional(std::move(*files)) : std::nullopt;
-}
-
 class Node {
 public:
     Node(NodeConfig& config, Loop& loop)
-        : options_(config.options()), loop_(loop), cache_(options_.cache_bytes, big_pages(options_)),
+        : options_(config.options()), loop_(loop), cache_(options_.cache_bytes),
           newcomers_(loop, std::bind_front(&Node::on_first_frame, this)), refusals_(loop),
           accounts_(loop, std::bind_front(&Node::tell_verdict, this)),
           cluster_(options_, loop, [this] { return session_pids(); }, [this] { return accounts_.memory_for_guests(); },
@@ -122,7 +115,7 @@ private:
 
     const NodeOptions& options_;
     Loop& loop_;
-    FileCache cache_;
+    ContentCache cache_;
     Newcomers newcomers_;
     Refusals refusals_;
     GuestAccounts accounts_;
@@ -214,7 +207,6 @@ Status Node::start() {
     loop_.watch_readable(listener_.get(), [this] { on_connection(); });
     if (options_.starter >= 0)
         loop_.watch_readable(options_.starter, [this] { is_abandoned_ = true, loop_.unwatch_readable(options_.starter); });
-    loop_.watch_readable(cache_.news(), [this] { cache_.take_in(); });
     auto bound = bound_address(listener_.get(), *address);
     if (bound.loopback() && !address->loopback())
         print_to_stderr("omxsup node: warning: here {} means the loopback address {} (see /etc/hosts), which no other "
@@ -433,7 +425,7 @@ void Node::join_session(UniqueFd socket, FirstFrame first) {
 }
 
 void Node::make_spare() {
-    auto cache = cache_socketpair();
+    auto cache = make_socket_pair();
     int news[2], doors[2], side_doors[2];
     if (!cache || pipe2(news, O_CLOEXEC | O_NONBLOCK) < 0) {
         print_to_stderr("omxsup node: no descriptors left\n");
@@ -488,7 +480,6 @@ void Node::on_news(pid_t pid) {
     // Home merely claims its boot id, so only the identity in front of it keeps one member out of another's files.
     s.owner = fmt::format("{}@{}", s.member ? to_hex(*s.member) : std::to_string(geteuid()), news.substr(news.find('\n') + 1));
     loop_.watch_readable(s.cache.get(), [this, pid] { on_cache_request(pid); });
-    cache_.offer(s.cache.get(), s.owner);
 }
 
 void Node::on_cache_request(pid_t pid) {

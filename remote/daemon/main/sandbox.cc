@@ -4,7 +4,6 @@
 #include "protocol/base/child_process.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/base/kernel_abi.h"
-#include "protocol/transport/pass_socket.h"
 #include <algorithm>
 #include <array>
 #include <csignal>
@@ -16,7 +15,6 @@
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -84,14 +82,6 @@ Status unshare_as_owner(int others) {
     return {};
 }
 
-Status pass_big_page_files(int receiver) {
-    OMX_TRY(unshare_as_owner(CLONE_NEWNS));
-    auto files = mount_big_page_files();
-    if (!files) return std::unexpected(files.error());
-    for (int fd : files->descriptors()) OMX_TRY(pass_socket(receiver, fd));
-    return {};
-}
-
 }  // namespace
 
 Status unshare_namespaces() {
@@ -116,29 +106,6 @@ Status enter_empty_root() {
     if (mount(nullptr, "/", nullptr, MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV, nullptr) < 0)
         return fail_errno("can't make the empty root read-only");
     return {};
-}
-
-// "within_size": no page is bigger than what is in it.
-Result<BigPageFiles> mount_big_page_files() {
-    auto place = mount_tmpfs("mode=700,huge=within_size,size=100%");
-    if (!place) return std::unexpected(place.error());
-    UniqueFd writing(open(place->c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
-    if (mount(place->c_str(), place->c_str(), nullptr, MS_BIND, nullptr) < 0 ||
-        mount(nullptr, place->c_str(), nullptr, MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV, nullptr) < 0)
-        return fail_errno("can't mount a tmpfs read-only");
-    UniqueFd reading(open(place->c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
-    if (!writing || !reading) return fail_errno("can't open a tmpfs");
-    return BigPageFiles(std::move(writing), std::move(reading));
-}
-
-Result<BigPageFiles> make_big_page_files() {
-    auto [ours, its] = OMX_VALUE(make_socket_pair());
-    auto helper = OMX_VALUE(start_helper(nullptr, {its.get()}, [&] { return pass_big_page_files(its.get()) ? 0 : 1; }));
-    its.reset();
-    if (reap_child(helper) != 0) return fail("this node has no big pages for files in memory");
-    auto writing = take_socket(ours.get()), reading = take_socket(ours.get());
-    if (!writing.socket || !reading.socket) return fail("no descriptors left");
-    return BigPageFiles(std::move(writing.socket), std::move(reading.socket));
 }
 
 Result<UniqueFd> unshare_time() {

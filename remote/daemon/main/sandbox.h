@@ -1,7 +1,6 @@
 // The place where a job's guests live on this node: user, pid, mount, network, ipc, uts and cgroup namespaces of its
 // own, an empty read-only root, no capabilities but one, no descriptors but what the worker needs. Needs no privilege.
 #pragma once
-#include "remote/files/contents/big_page_files.h"
 #include "protocol/base/child_process.h"
 
 namespace omx {
@@ -19,11 +18,6 @@ Status drop_privileges();
 Result<UniqueFd> unshare_time();
 // Tests only: this process's children see CLOCK_MONOTONIC and CLOCK_BOOTTIME so much later.
 Status shift_time(int64_t seconds);
-
-// A tmpfs of big pages, in no place: only its descriptors hold it. The first way is for who owns its mount namespace and
-// is about to leave its root; the second is by a process with namespaces of its own, that has ended when this returns.
-Result<BigPageFiles> mount_big_page_files();
-Result<BigPageFiles> make_big_page_files();
 
 // The greatest pid that a process of our pid namespace can get; raises it to `wanted` where we may.
 Result<uint32_t> pid_max_at_least(uint32_t wanted);

@@ -228,8 +228,6 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     w.scheduling = std::move(*scheduling);
     w.guest_nice = options.guest_nice;
     if (w.guest_nice) w.scheduling->keep_nicer_than(w.guest_nice);
-    if (auto files = mount_big_page_files(); !files) OMX_DEBUG("contents: {}", files.error().what);
-    else if (!foregoes(options, "big-pages")) w.big_pages.emplace(std::move(*files));
     OMX_TRY(enter_empty_root());
     w.ns_last_pid.reset(open("/proc/sys/kernel/ns_last_pid", O_WRONLY | O_CLOEXEC));
     if (!w.ns_last_pid) return fail_errno("can't open ns_last_pid (a kernel without CONFIG_CHECKPOINT_RESTORE?)");
@@ -245,7 +243,6 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     OMX_TRY(drop_privileges());
     OMX_TRY(choose_next_id(w.ns_last_pid.get(), 300));          // proves that we may, before anybody relies on it
     std::vector<int> keep{w.ns_last_pid.get(), report, w.clocks.offsets(), w.clocks.pages()};
-    if (w.big_pages) std::ranges::copy(w.big_pages->descriptors(), std::back_inserter(keep));
     std::ranges::copy(setup.descriptors(), std::back_inserter(keep));
     OMX_TRY(keep_descriptors_only(keep));
     OMX_TRY(die_with_parent(0));

@@ -10,8 +10,8 @@ using ContentState = CachedFile::State;
 
 namespace {
 
-constexpr uint64_t kMaxAheadFileBytes = 256 << 10, kCreditPerMiss = 64 << 10, kMaxCredit = 4 << 20;
-constexpr size_t kNeighbours = 128, kMaxRememberedPaths = 8192;
+constexpr uint64_t kMaxAheadFileBytes = 256 << 10;
+constexpr size_t kMaxRememberedPaths = 8192;
 
 // A loader reads only the headers of a library, and maps the rest.
 bool is_library(const CachedFile& file) { return file.path.ends_with(".so") || file.path.contains(".so."); }
@@ -57,50 +57,29 @@ CachedFiles::File CachedFiles::on_opened(const cache::Opened& opened, Moment mom
                            : std::make_shared<CachedFile>(CachedFile{
                                  .snapshot = SnapshotTime{moment}, .facts = opened.facts, .traits = opened.traits});
     if (!file || file->state == ContentState::fetching || opened.content.size() <= file->content.size()) return file;
-    if (file->is_directory() || opened.content.size() <= file->size()) fill(file, opened.content, file->state);
-    if (file->pin && file->traits.is_lasting && file->has(file->size())) unstored_.add(file->key(), file->content);
-    if (unstored_.bytes() > cache::kMaxContentBytes) store_in_daemon();
+    if (file->is_directory() || opened.content.size() <= file->size()) fill(file, opened.content);
     return file;
 }
 
 // Contents of files that have gone count until their turn comes, so the bound holds without tracking their ends.
-void CachedFiles::fill(const File& file, View content, CachedFile::State state) {
+void CachedFiles::fill(const File& file, View content) {
     constexpr size_t kEntryBytes = 256;
     for (; !filled_.empty() && held_bytes_ + content.size() > kMaxBytes; filled_.pop_front()) {
         held_bytes_ -= filled_.front().second;
-        auto oldest = filled_.front().first.lock();
-        if (!oldest) continue;
-        oldest->content = Bytes();
-        if (oldest->state != ContentState::fetching) oldest->state = ContentState::unasked;
+        if (auto oldest = filled_.front().first.lock()) oldest->content = Bytes();
     }
     file->content.assign(content.begin(), content.end());
-    file->state = state;
     filled_.emplace_back(file, content.size() + kEntryBytes);
     held_bytes_ += filled_.back().second;
 }
 
-// One question to the daemon costs as much as copying a dozen small files.
-void CachedFiles::ask_daemon(const File& wanted) {
-    constexpr uint64_t kMaxBatchBytes = 1 << 20;
-    std::multimap<uint64_t, File> asked{{wanted->facts.st_ino, wanted}};
-    uint64_t bytes = 0;
-    auto at = wanted->pin ? pinned_.upper_bound(wanted->pin) : pinned_.end();
-    for (size_t seen = 0; at != pinned_.end() && seen < kNeighbours && bytes < kMaxBatchBytes; ++at, seen++) {
-        const auto& file = at->second;
-        if (file->state != ContentState::unasked || !is_worth_loading_ahead(*file)) continue;
-        asked.emplace(file->facts.st_ino, file);
-        bytes += file->size();
-    }
-    FileBatch request;
-    for (auto& [inode, file] : asked) {
-        file->state = ContentState::not_in_daemon;
-        if (file->traits.is_lasting) request.add(file->key(), {});
-    }
-    contents_.find_small(request).for_each([&](const FileKey& key, View content) {
-        for (auto [each, end] = asked.equal_range(key.inode); each != end; ++each)
-            if (each->second->key().same_content(key) && content.size() == key.bytes)
-                fill(each->second, content, ContentState::present);
-    });
+bool CachedFiles::load_from_node(const File& file) {
+    auto known = contents_.known(file->key());
+    if (!known) return false;
+    Bytes content(file->size());
+    if (pread(known->get(), content.data(), content.size(), 0) != std::ssize(content)) return false;
+    fill(file, content);
+    return true;
 }
 
 void CachedFiles::fetch(const File& file, uint64_t bytes, const cache::FileReference& source, bool is_awaited) {
@@ -109,47 +88,35 @@ void CachedFiles::fetch(const File& file, uint64_t bytes, const cache::FileRefer
     tell_(cache::FetchContent{last_fetch_, source, static_cast<uint32_t>(bytes), is_awaited});
 }
 
-void CachedFiles::fetch_ahead(PinId after) {
-    auto at = pinned_.upper_bound(after);
+// Home numbers the files of an image by directory, and a program that reads one of them mostly reads others too.
+void CachedFiles::fetch_after(PinId missed) {
+    constexpr size_t kNeighbours = 128;
+    uint64_t left_bytes = 64 << 10;
+    auto at = pinned_.upper_bound(missed);
     for (size_t seen = 0; at != pinned_.end() && seen < kNeighbours; ++at, seen++) {
-        auto file = at->second;
-        if (file->state == ContentState::unasked && is_worth_loading_ahead(*file)) ask_daemon(file);
-        if (file->state == ContentState::not_in_daemon && is_worth_loading_ahead(*file)) {
-            if (file->size() > credit_bytes_) return;
-            credit_bytes_ -= file->size();
-            fetch(file, file->size(), {.pin = file->pin}, false);
-        }
-        ahead_until_ = file->pin;
+        const auto& file = at->second;
+        if (file->state != ContentState::idle || !is_worth_loading_ahead(*file) || file->size() > left_bytes) continue;
+        left_bytes -= file->size();
+        fetch(file, file->size(), {.pin = file->pin}, false);
     }
 }
 
 void CachedFiles::load(const File& file, uint64_t end, const cache::FileReference& source) {
     // A snapshot of a new file is likely to be outdated before a large one has been read.
     uint64_t max_bytes = file->pin || file->traits.is_lasting ? cache::kMaxContentBytes : kMaxAheadFileBytes / 2;
-    if (file->has(end) || file->state == ContentState::fetching || file->state == ContentState::unavailable) return;
+    if (file->has(end) || file->state != ContentState::idle) return;
     bool is_head_enough = end <= cache::kHeadBytes && (is_library(*file) || file->size() > kMaxAheadFileBytes);
     if (is_head_enough) return fetch(file, std::min<uint64_t>(cache::kHeadBytes, file->size()), source, true);
-    if (file->size() > max_bytes) return;
-    if (file->state != ContentState::not_in_daemon) ask_daemon(file);
-    if (file->has(end)) return;
+    if (file->size() > max_bytes || load_from_node(file)) return;
     fetch(file, file->size(), source, true);
-    if (!file->pin) return;
-    credit_bytes_ = std::min(credit_bytes_ + kCreditPerMiss, kMaxCredit);
-    fetch_ahead(file->pin);
+    if (file->pin & kImagePin) fetch_after(file->pin);
 }
 
-// The window doubles while it is used.
 void CachedFiles::note_use(CachedFile& file) {
     if (file.pin && file.traits.is_stamped_by_reads && !std::exchange(file.was_read, true))
         tell_(cache::NoteRead{file.pin});
-    if ((file.pin & kImagePin) && read_in_images_.size() < kMaxRememberedPaths) {
-        // A file that is fetched for that reason earns no credit.
-        if (!read_in_images_.emplace(inner_path_of(file.path)).second) return;
-    }
-    if (file.state != ContentState::fetched_ahead) return;
-    file.state = ContentState::present;
-    credit_bytes_ = std::min(credit_bytes_ + 2 * file.size(), kMaxCredit);
-    if (ahead_until_ < file.pin + 4 * kNeighbours) fetch_ahead(std::max(file.pin, ahead_until_));
+    if ((file.pin & kImagePin) && read_in_images_.size() < kMaxRememberedPaths)
+        read_in_images_.emplace(inner_path_of(file.path));
 }
 
 CachedFiles::File CachedFiles::on_content(const cache::FileContent& content) {
@@ -160,18 +127,10 @@ CachedFiles::File CachedFiles::on_content(const cache::FileContent& content) {
     if (!file->is_valid || content.ctime_ns != file->key().ctime_ns || content.data.size() > file->size() ||
         content.data.empty())
         return file;
-    bool is_whole = content.data.size() == file->size();
-    fill(file, content.data,
-         !is_whole   ? ContentState::unasked
-         : file->pin ? ContentState::fetched_ahead
-                     : ContentState::present);
-    if (is_whole && file->traits.is_lasting) unstored_.add(file->key(), content.data);
-    if (unstored_.bytes() > cache::kMaxContentBytes) store_in_daemon();
+    file->state = ContentState::idle;
+    fill(file, content.data);
+    contents_.keep(file->key(), content.data);
     return file;
-}
-
-void CachedFiles::store_in_daemon() {
-    if (unstored_.bytes()) contents_.store_small(std::exchange(unstored_, {}));
 }
 
 }  // namespace omx

@@ -1,5 +1,5 @@
 // Owns the files that home has pinned for this node, and the contents of those and of snapshots. It takes a missing
-// content from the daemon or from home, together with those that a walk will want next.
+// content from the daemon or from home.
 #pragma once
 #include <deque>
 #include <functional>
@@ -13,7 +13,7 @@
 namespace omx {
 
 struct CachedFile {
-    enum class State : uint8_t { unasked, not_in_daemon, fetching, fetched_ahead, present, unavailable };
+    enum class State : uint8_t { idle, fetching, unavailable };
 
     PinId pin = 0;
     std::optional<SnapshotTime> snapshot;  // Unless it is pinned.
@@ -23,7 +23,7 @@ struct CachedFile {
     std::optional<StatxExtras> extras;
     FileTraits traits;
     std::string path;
-    State state = State::unasked;
+    State state = State::idle;
     Bytes content;  // Its beginning, or all entries of a directory.
 
     [[nodiscard]] uint64_t size() const { return static_cast<uint64_t>(facts.st_size); }
@@ -51,27 +51,21 @@ public:
     void note_use(CachedFile&);
     // The file that has stopped fetching, or null.
     File on_content(const cache::FileContent&);
-    // Hands what has been fetched to the daemon.
-    void store_in_daemon();
-    [[nodiscard]] size_t bytes_held() const { return held_bytes_; }
 
 private:
     void invalidate(PinId);
-    void fill(const File&, View content, CachedFile::State);
-    void ask_daemon(const File&);
+    void fill(const File&, View content);
+    bool load_from_node(const File&);
     void fetch(const File&, uint64_t bytes, const cache::FileReference&, bool is_awaited);
-    void fetch_ahead(PinId after);
+    void fetch_after(PinId missed);
 
     Contents& contents_;
     std::function<void(const cache::FromNode&)> tell_;
-    std::map<PinId, File> pinned_;  // Home numbers them in the order of its walk.
+    std::map<PinId, File> pinned_;
     std::map<uint64_t, File> fetches_;
     std::deque<std::pair<std::weak_ptr<CachedFile>, size_t>> filled_;  // The oldest content is the first.
-    FileBatch unstored_;
     size_t held_bytes_ = 0;
     uint64_t last_fetch_ = 0, retired_ = 0;
-    uint64_t credit_bytes_ = 0;  // What may still be fetched ahead.
-    PinId ahead_until_ = 0;
     // No key tells that two containers have one image, so its files are fetched for each. These have been read in any.
     std::set<std::string, std::less<>> read_in_images_;
 };

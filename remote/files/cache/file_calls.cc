@@ -374,12 +374,10 @@ bool FileCalls::on_reply(Thread& t, const GuestCall& call, const Reply& reply) {
 void FileCalls::join(GuestRegistry& registry) {
     const auto quiesce = [this](Process& p, const MigrationState&) {
         restart_waiting([&](auto&, auto& t) { return t.process == &p; });
-        files_.store_in_daemon();
         return Status();
     };
     const auto forget = [this](Process&, ProgramEnd) {
         std::erase_if(first_readers_, [&](HomeTid tid) { return !guests_.thread(tid); });
-        files_.store_in_daemon();
     };
     registry.add({.quiesce = quiesce, .forget = forget});
 }

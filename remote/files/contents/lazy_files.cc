@@ -1,8 +1,9 @@
 #include "remote/files/contents/lazy_files.h"
+#include "loader/os/memory_left.h"
 #include "remote/base/debug.h"
+#include "remote/files/contents/memory_file.h"
 #include <algorithm>
 #include <fcntl.h>
-#include <fstream>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -18,15 +19,10 @@ constexpr size_t kStreams = 8;
 
 uint64_t page_up(uint64_t at) { return (at + kPageBytes - 1) & ~(kPageBytes - 1); }
 
-// Less than a sixteenth is to be had (proc_meminfo(5)).
+// Less than a sixteenth is to be had.
 bool memory_is_short() {
-    std::ifstream facts("/proc/meminfo");
-    uint64_t all = 0, kib = 0;
-    for (std::string name, unit; facts >> name >> kib >> unit;) {
-        if (name == "MemTotal:") all = kib;
-        if (name == "MemAvailable:") return kib < all / 16;
-    }
-    return false;
+    auto memory = memory_status(HomePid(getpid()));
+    return memory.available < memory.total / 16;
 }
 
 }  // namespace
@@ -38,7 +34,6 @@ LazyFile::LazyFile(LazyFiles& files, const FileKey& key, UniqueFd memfd, UniqueF
 }
 
 LazyFile::~LazyFile() {
-    for (auto& [id, request] : requests_) files_.requests_.erase(id);
     std::erase_if(files_.pieces_, [&](auto& piece) {
         if (piece.file == this) files_.bytes_ -= piece.end - piece.from;
         return piece.file == this;
@@ -70,19 +65,19 @@ void LazyFile::ask(uint64_t from, uint64_t end) {
             continue;
         }
         auto begin = begin_of_request(at), stop = end_of_request(at, begin, end);
-        auto id = files_.next_request_++;
+        auto id = ++last_request_;
         OMX_DEBUG("fetching {} bytes at {:#x} of inode {}", stop - begin, begin, key_.inode);
-        requests_.emplace(id, Request{.at = begin, .end = stop, .rest = {}});
-        files_.requests_.emplace(id, this);
-        FileGet get{key_.handle, begin, stop - begin};
-        if (!files_.from_pieces_ || !files_.from_pieces_(id, key_, get)) files_.link_.send(FrameType::file_get, id, get);
+        requests_.emplace(id, Request{begin, stop});
+        files_.read_(key_, begin, stop, [weak = weak_from_this(), id](const FilePart& part) {
+            if (auto file = weak.lock()) file->on_part(id, part);
+        });
         at = stop;
     }
 }
 
 const LazyFile::Request* LazyFile::request_within(uint64_t from, uint64_t end) const {
     for (auto& [id, r] : requests_)
-        if (r.begin() < end && r.end > from) return &r;
+        if (r.at < end && r.end > from) return &r;
     return nullptr;
 }
 
@@ -99,7 +94,7 @@ uint64_t LazyFile::end_of_request(uint64_t hole, uint64_t begin, uint64_t wanted
     auto data = lseek(memfd_.get(), static_cast<off_t>(hole), SEEK_DATA);
     if (data >= 0) end = std::min(end, static_cast<uint64_t>(data));
     for (auto& [id, r] : requests_)
-        if (r.begin() > hole) end = std::min(end, r.begin());
+        if (r.at > hole) end = std::min(end, r.at);
     if (!streams_.empty()) streams_.back().next = end;
     return end;
 }
@@ -116,19 +111,24 @@ uint64_t LazyFile::window_at(uint64_t at) {
     return window = std::min(window * 2, kLastWindow);
 }
 
-// Page by page: a page that is there for the kernel must be there as a whole.
-Status LazyFile::put(Request& r, View data, bool last) {
-    uint64_t at = r.begin();
-    if (!r.rest.empty() || (data.size() % kPageBytes && !last)) {
-        r.rest.insert(r.rest.end(), data.begin(), data.end());
-        data = View(r.rest);
-    }
-    View now = last ? data : data.first(data.size() / kPageBytes * kPageBytes);
-    if (pwrite(memfd_.get(), now.data(), now.size(), static_cast<off_t>(at)) != static_cast<ssize_t>(now.size()))
-        return fail_errno(fmt::format("this node has no room for {} bytes of a mapped file", now.size()));
-    files_.note({this, at, page_up(at + now.size())});
-    if (!r.rest.empty()) r.rest.erase(r.rest.begin(), r.rest.begin() + static_cast<ptrdiff_t>(now.size()));
+Status LazyFile::put(const FilePart& part) {
+    if (part.error) return fail(fmt::format("home can't read a mapped file: {}", std::strerror(part.error)));
+    if (pwrite(memfd_.get(), part.data.data(), part.data.size(), static_cast<off_t>(part.offset)) != std::ssize(part.data))
+        return fail_errno(fmt::format("this node has no room for {} bytes of a mapped file", part.data.size()));
+    files_.note({this, part.offset, page_up(part.offset + part.data.size())});
     return {};
+}
+
+void LazyFile::on_part(uint64_t request, const FilePart& part) {
+    auto it = requests_.find(request);
+    if (it == requests_.end()) return;                                 // an earlier part has failed
+    auto stored = put(part);
+    it->second.at += part.data.size();
+    auto [at, end] = it->second;
+    // It ends earlier now. Who touches what is behind the end, or did so long ago, gets SIGBUS as natively.
+    if (stored && part.is_last && at < end && at < size_ && ftruncate(memfd_.get(), static_cast<off_t>(at)) == 0) size_ = at;
+    if (part.is_last || !stored) requests_.erase(it);
+    tell_waiters(stored, part.offset, end);
 }
 
 // Who waits needs all that he has asked for at once.
@@ -154,11 +154,7 @@ Result<std::shared_ptr<LazyFile>> LazyFiles::open(const FileKey& key) {
         link_.send(FrameType::file_done, 0, FileDone{key.handle});
         return file;
     }
-    UniqueFd memfd(memfd_create("omxsup-lazy", MFD_CLOEXEC));
-    if (!memfd || ftruncate(memfd.get(), static_cast<off_t>(key.bytes)) < 0)
-        return fail_errno(fmt::format("a memfd of {} bytes", key.bytes));
-    UniqueFd reader(::open(fmt::format("/proc/self/fd/{}", memfd.get()).c_str(), O_RDONLY | O_CLOEXEC));
-    if (!reader) return fail_errno("opening a memfd read-only");
+    auto [memfd, reader] = OMX_VALUE(MemoryFile::make("omxsup-lazy", key.bytes));
     auto file = std::make_shared<LazyFile>(*this, key, std::move(memfd), std::move(reader));
     files_.push_back(file);
     return file;
@@ -196,29 +192,6 @@ void LazyFiles::drop_down_to(uint64_t bytes) {
         fallocate(file->memfd_.get(), FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, static_cast<off_t>(from), static_cast<off_t>(end - from));
         bytes_ -= end - from;
     }
-}
-
-Status LazyFiles::on_data(uint64_t request, const FileData& data) {
-    auto it = requests_.find(request);
-    if (it == requests_.end()) return {};                              // its file has gone meanwhile
-    auto file = it->second;
-    auto& r = file->requests_.at(request);
-    if (data.handle != file->key_.handle || data.offset != r.at || data.data.size() > r.end - r.at)
-        return fail("home sent a piece of a file that nobody asked for");
-    Status put = data.error ? Status(fail(fmt::format("home can't read a mapped file: {}", std::strerror(data.error))))
-                            : file->put(r, data.data, data.last);
-    r.at += data.data.size();
-    uint64_t at = r.at, end = r.end;
-    bool over = data.last || !put;
-    // It ends earlier now. Who touches what is behind the end, or did so long ago, gets SIGBUS as natively.
-    if (put && over && at < end && at < file->size_ && ftruncate(file->memfd_.get(), static_cast<off_t>(at)) == 0)
-        file->size_ = at;
-    if (over) file->requests_.erase(request), requests_.erase(request);
-    // Their callbacks may let go of the file, whoever holds it.
-    auto held = std::ranges::find_if(files_, [&](auto& f) { return f.lock().get() == file; });
-    auto alive = held == files_.end() ? nullptr : held->lock();
-    file->tell_waiters(put, data.offset, end);
-    return {};
 }
 
 }  // namespace omx

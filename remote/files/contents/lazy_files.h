@@ -15,7 +15,7 @@ namespace omx {
 
 class LazyFiles;
 
-class LazyFile {
+class LazyFile : public std::enable_shared_from_this<LazyFile> {
 public:
     using Done = std::function<void(Status)>;
     LazyFile(LazyFiles&, const FileKey&, UniqueFd memfd, UniqueFd reader);
@@ -27,7 +27,7 @@ public:
     const FileKey& key() const { return key_; }
     // What is behind the end of the file is no hole: the kernel knows what to do with who touches it.
     bool here(uint64_t from, uint64_t end) const;
-    // `done` is called when these bytes are here: before want() returns if they are, else from LazyFiles::on_data().
+    // `done` is called when these bytes are here: before want() returns if they are, else from the event loop.
     void want(uint64_t from, uint64_t end, Done done);
     bool wanted() const { return !waiters_.empty(); }
     // What is here stays so: a call's answer is to be written to it, and can't wait for a hole.
@@ -35,11 +35,7 @@ public:
 
 private:
     friend class LazyFiles;
-    struct Request {
-        uint64_t at, end;
-        Bytes rest;                                       // of a page that has not come as a whole yet, before `at`
-        uint64_t begin() const { return at - rest.size(); }
-    };
+    struct Request { uint64_t at, end; };
     struct Waiter { uint64_t from, end; Done done; };
     struct Stream { uint64_t next = 0, window = 0; };     // who reads on at `next` gets more at once
 
@@ -49,7 +45,8 @@ private:
     uint64_t begin_of_request(uint64_t hole) const;
     uint64_t end_of_request(uint64_t hole, uint64_t begin, uint64_t wanted);
     uint64_t window_at(uint64_t at);
-    Status put(Request&, View data, bool last);
+    void on_part(uint64_t request, const FilePart&);
+    Status put(const FilePart&);
     bool is_needed(uint64_t from, uint64_t end) const;
     void tell_waiters(const Status&, uint64_t from, uint64_t end);
 
@@ -58,6 +55,7 @@ private:
     UniqueFd memfd_, reader_;
     uint64_t device_ = 0, inode_ = 0, size_;
     std::unordered_map<uint64_t, Request> requests_;
+    uint64_t last_request_ = 0;
     std::vector<Waiter> waiters_;
     bool keeps_all_ = false;
     std::vector<Stream> streams_;                         // the one used last is at the end
@@ -66,32 +64,26 @@ private:
 class LazyFiles {
 public:
     // `most_bytes`: of all of them that are here at once, however much memory is free.
-    explicit LazyFiles(Link& link, uint64_t most_bytes = UINT64_MAX, ReadFromPieces from_pieces = {})
-        : link_(link), from_pieces_(std::move(from_pieces)), most_bytes_(most_bytes) {}
+    LazyFiles(Link& link, uint64_t most_bytes, ReadFromPieces read)
+        : link_(link), read_(std::move(read)), most_bytes_(most_bytes) {}
 
     // One for all guests of the job here, if its content is the same.
     Result<std::shared_ptr<LazyFile>> open(const FileKey&);
     // Which file's content the memfd of this inode holds (holes and all), for who looks at what a guest has mapped:
     // what can't be read there is not zeroes. nullptr: no lazy file's.
     const FileKey* file_of(uint64_t inode) const;
-    // Requests have numbers that Contents has not.
-    static bool ours(uint64_t request) { return request & kOurs; }
-    Status on_data(uint64_t request, const FileData&);
 
 private:
     friend class LazyFile;
-    static constexpr uint64_t kOurs = uint64_t{1} << 63;
     struct Piece { LazyFile* file; uint64_t from, end; };          // whole pages
     void note(Piece);
     void drop_down_to(uint64_t bytes);
 
     Link& link_;
-    ReadFromPieces from_pieces_;
+    ReadFromPieces read_;
     uint64_t most_bytes_, bytes_ = 0, bytes_since_look_ = 0;
     std::deque<Piece> pieces_;                            // that are here, the oldest first
     std::vector<std::weak_ptr<LazyFile>> files_;
-    std::unordered_map<uint64_t, LazyFile*> requests_;
-    uint64_t next_request_ = kOurs;
 };
 
 }  // namespace omx

@@ -25,14 +25,10 @@ const SharedCopies::File* SharedCopies::of_inode(uint64_t inode) const {
 
 // Ours is a read-only mapping through a read-only descriptor: no word in whether the memfd can be sealed.
 Status SharedCopies::make_memfd(File& f, View content) {
-    UniqueFd memfd(memfd_create(kSharedFileName, MFD_CLOEXEC | MFD_ALLOW_SEALING));
+    auto [memfd, reader] = OMX_VALUE(MemoryFile::make(kSharedFileName, f.key.bytes));
     struct stat st;
-    if (!memfd || ftruncate(memfd.get(), static_cast<off_t>(f.key.bytes)) < 0 ||
-        pwrite(memfd.get(), content.data(), content.size(), 0) != static_cast<ssize_t>(content.size()) ||
-        fstat(memfd.get(), &st) < 0)
+    if (pwrite(memfd.get(), content.data(), content.size(), 0) != std::ssize(content) || fstat(memfd.get(), &st) < 0)
         return fail_errno("a memfd for a file mapped shared");
-    UniqueFd reader(open(fmt::format("/proc/self/fd/{}", memfd.get()).c_str(), O_RDONLY | O_CLOEXEC));
-    if (!reader) return fail_errno("opening a memfd read-only");
     void* p = mmap(nullptr, f.mapped_bytes(), PROT_READ, MAP_SHARED, reader.get(), 0);
     if (p == MAP_FAILED) return fail_errno("mmap of a memfd");
     f.memory = static_cast<const std::byte*>(p);

@@ -38,10 +38,10 @@ void FileReader::fetch(Delegation& file, ReadBuffer::Range range) {
 
 void FileReader::fetch_from_cache(delegation::Id id, const pieces::ContentId& content, ReadBuffer::Range range) {
     auto from = static_cast<uint64_t>(range.offset);
-    auto collect = [this, id, range, data = Bytes()](const FileData& part) mutable {
+    auto collect = [this, id, range, data = Bytes()](const FilePart& part) mutable {
         data.reserve(range.bytes);
         data.insert(data.end(), part.data.begin(), part.data.end());
-        if (part.last) on_data_({id, range.offset, part.error ? View() : View(data)});
+        if (part.is_last) on_data_({id, range.offset, part.error ? View() : View(data)});
     };
     pieces_.read({{.is_delegated = true, .id = id}, content, from, from + range.bytes}, collect);
 }

@@ -7,8 +7,7 @@
 
 #include "loader/dump/guest_capture.h"
 #include "loader/image/hard_limits.h"
-#include "loader/os/text_scan.h"
-#include "loader/procfs/proc_files.h"
+#include "loader/os/task_status.h"
 #include "remote/files/mappings/guest_mappings.h"
 #include "remote/forwarding/syscalls/syscall_forwarder.h"
 #include "remote/links/home/home_session.h"
@@ -32,20 +31,14 @@ void limit(HomePid pid, uint32_t resource, uint64_t soft, uint64_t hard) {
 
 // A field of /proc/PID/status that is in kB. Beyond all limits if it can't be read.
 uint64_t bytes_of(HomePid pid, std::string_view field) {
-    auto process = ProcDir::open(pid);
-    auto text = process ? process->read_text("status") : std::unexpected(process.error());
-    auto at = text ? text->find(field) : std::string::npos;
-    if (at == std::string::npos) return RLIM_INFINITY;
-    TextScan line(std::string_view(*text).substr(at + field.size()));
-    while (line.skip(' ') || line.skip('\t')) {}
-    uint64_t kilobytes = 0;
-    return line.decimal(kilobytes) ? kilobytes << 10 : RLIM_INFINITY;
+    auto kilobytes = TaskStatus(pid).number(field);
+    return kilobytes ? *kilobytes << 10 : RLIM_INFINITY;
 }
 
 // How much would be locked when the call has been made, or soon after.
 uint64_t locked_after(HomePid pid, uint32_t nr, const CallArgs& args) {
-    if (nr == SYS_mlockall) return args[0] & MCL_FUTURE ? RLIM_INFINITY : bytes_of(pid, "\nVmSize:");
-    uint64_t locked = bytes_of(pid, "\nVmLck:");
+    if (nr == SYS_mlockall) return args[0] & MCL_FUTURE ? RLIM_INFINITY : bytes_of(pid, "VmSize");
+    uint64_t locked = bytes_of(pid, "VmLck");
     return locked + std::min<uint64_t>(args[1], RLIM_INFINITY - locked);
 }
 

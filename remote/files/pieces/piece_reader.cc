@@ -1,5 +1,6 @@
 #include "remote/files/pieces/piece_reader.h"
 #include "protocol/base/present.h"
+#include "protocol/recorder/precondition.h"
 
 namespace omx {
 
@@ -17,18 +18,17 @@ bool PieceReader::has_cache() {
     return cache_.has_value();
 }
 
-void PieceReader::read(const Range& range, Sink sink) {
+void PieceReader::read(const Range& range, PartSink sink) {
+    OMX_EXPECT(range.at < range.end && range.end <= range.content.bytes, 0);
     reads_[++last_id_] = {.left = range, .sink = std::move(sink), .requested_to = range.at - range.at % kPieceBytes};
     send_requests();
 }
 
 // The daemon keeps libraries whole, so their pieces are of use only to other nodes, which takes keys.
-bool PieceReader::read_mapped(uint64_t request, const FileKey& key, const FileGet& get) {
+void PieceReader::read_mapped(const FileKey& key, uint64_t from, uint64_t end, PartSink sink) {
     constexpr uint64_t kMinBytesWithKeys = 128 << 10, kMinBytes = 8 << 20;
-    if (!key.cacheable || key.bytes < (home_.key() ? kMinBytesWithKeys : kMinBytes) || !has_cache()) return false;
-    read({{.id = key.handle}, ContentId::of(key), get.offset, get.offset + get.bytes},
-         [this, request](const FileData& data) { hooks_.on_mapped_data(request, data); });
-    return true;
+    const bool uses_cache = key.cacheable && key.bytes >= (home_.key() ? kMinBytesWithKeys : kMinBytes) && has_cache();
+    read({{.id = key.handle}, ContentId::of(key), from, end, uses_cache}, std::move(sink));
 }
 
 bool PieceReader::awaits_home() const {
@@ -45,8 +45,9 @@ void PieceReader::send_requests() {
     for (auto& [id, read] : reads_)
         for (; may_request(read); read.requested_to += kPieceBytes) {
             const PieceId piece{read.left.content, read.requested_to};
-            requests_[++last_id_] = {id, read.left.file, piece};
-            cache_ ? codec::append<ToCache>(to_cache_, FindPiece{last_id_, piece}) : ask_home(last_id_, false);
+            const bool uses_cache = cache_ && read.left.uses_cache;
+            requests_[++last_id_] = {id, read.left.file, piece, uses_cache};
+            uses_cache ? codec::append<ToCache>(to_cache_, FindPiece{last_id_, piece}) : ask_home(last_id_, false);
         }
     if (!to_home_.empty()) home_.send(FrameType::pieces, 0, View(to_home_));
     if (cache_ && !to_cache_.empty()) cache_->send(FrameType::pieces, 0, View(to_cache_), Link::Priority::bulk);
@@ -104,8 +105,9 @@ void PieceReader::lose_cache() {
 
 bool PieceReader::take(const Referral& referral) {
     if (!is_open(referral.request, true) || referral.sources.size() > kMaxSources) return false;
-    requests_.at(referral.request).is_at_home = false;
-    cache_ ? codec::append<ToCache>(to_cache_, referral) : ask_home(referral.request, false);
+    auto& request = requests_.at(referral.request);
+    request.is_at_home = false;
+    cache_&& request.uses_cache ? codec::append<ToCache>(to_cache_, referral) : ask_home(referral.request, false);
     return true;
 }
 
@@ -113,7 +115,7 @@ bool PieceReader::take(const PieceData& answer, bool from_home) {
     if (!is_open(answer.request, from_home) || answer.data.size() > requests_.at(answer.request).piece.bytes())
         return false;
     const auto request = requests_.extract(answer.request).mapped();
-    if (from_home && cache_) codec::append<ToCache>(to_cache_, answer);
+    if (from_home && cache_ && request.uses_cache) codec::append<ToCache>(to_cache_, answer);
     auto found = reads_.find(request.read);
     if (found == reads_.end()) return true;
     auto& read = found->second;
@@ -135,14 +137,14 @@ bool PieceReader::take(const PieceData& answer, bool from_home) {
 // False if the read is over, which it also is if the file has shrunk.
 bool PieceReader::deliver(Read& read, int32_t error, View piece) {
     auto& left = read.left;
-    FileData part{.handle = left.file.id, .offset = left.at, .error = error};
+    FilePart part{.offset = left.at, .error = error};
     part.data = piece.subspan(std::min(piece.size(), left.at % kPieceBytes));
     part.data = part.data.first(std::min(part.data.size(), left.end - left.at));
     left.at += part.data.size();
-    part.last = error || left.at == left.end || piece.size() < kPieceBytes;
-    if (part.last) left.end = left.at;
+    part.is_last = error || left.at == left.end || piece.size() < kPieceBytes;
+    if (part.is_last) left.end = left.at;
     read.sink(part);
-    return !part.last;
+    return !part.is_last;
 }
 
 }  // namespace omx

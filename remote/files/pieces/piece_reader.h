@@ -1,26 +1,26 @@
-// The worker's end of the piece cache (docs/internals/piece-cache.md). It reads ranges of big files from the node's
-// cache, and from home where that tells it to. Without a cache it asks home for everything.
+// Reads ranges of home's files for a worker. It takes those of big files from the node's piece cache
+// (docs/internals/piece-cache.md), and from home where that tells it to. For the others it asks home at once.
 #pragma once
 #include <map>
 
 #include "protocol/pieces/messages.h"
 #include "protocol/transport/link.h"
+#include "remote/files/contents/read_from_pieces.h"
 
 namespace omx {
 
 class PieceReader {
 public:
     struct Hooks {
-        std::function<UniqueFd()> connect_to_cache;  // Invalid if the node has none.
-        std::function<void(uint64_t request, const FileData&)> on_mapped_data;
+        std::function<UniqueFd()> connect_to_cache;                     // Invalid if the node has none.
+        std::function<void(uint64_t, const FileData&)> on_mapped_data;  // Unused; it goes with its last caller.
         std::function<void()> before_cached_data;
     };
-    // Gets a range in ascending parts, from the event loop.
-    using Sink = std::function<void(const FileData&)>;
     struct Range {
         pieces::HomeFile file;
         pieces::ContentId content;
         uint64_t at = 0, end = 0;  // Not empty, and within the content.
+        bool uses_cache = true;
     };
 
     PieceReader(Loop& loop, Link& home, Features features, Hooks hooks)
@@ -31,9 +31,9 @@ public:
 
     // Connects at the first call.
     bool has_cache();
-    void read(const Range&, Sink);
-    // Takes the place of a `file_get` frame. False if the file is not one for the cache.
-    bool read_mapped(uint64_t request, const FileKey&, const FileGet&);
+    void read(const Range&, PartSink);
+    // As ReadFromPieces.
+    void read_mapped(const FileKey&, uint64_t from, uint64_t end, PartSink);
     [[nodiscard]] bool awaits_home() const;
     // False if it is malformed.
     bool on_frame(View body, const std::function<void(const pieces::GuardedContent&)>& on_guarded);
@@ -45,7 +45,7 @@ private:
     };
     struct Read {
         Range left;
-        Sink sink;
+        PartSink sink;
         uint64_t requested_to = 0;
         std::map<uint64_t, EarlyPiece> early;  // By offset.
     };
@@ -53,7 +53,7 @@ private:
         uint64_t read = 0;
         pieces::HomeFile file;
         pieces::PieceId piece;
-        bool is_at_home = false;
+        bool uses_cache = false, is_at_home = false;
     };
     void send_requests();
     void ask_home(uint64_t request, bool takes_referral);

@@ -9,7 +9,7 @@ namespace omx {
 
 struct OwnedPiece {
     pieces::PieceId piece;
-    std::string owner;  // "user@home", as for the FileCache.
+    std::string owner;  // "user@home", as for the ContentCache.
     auto operator<=>(const OwnedPiece&) const = default;
 };
 

@@ -8,8 +8,7 @@
 #include "remote/base/guest_clocks.h"
 #include "remote/base/scheduling.h"
 #include "remote/base/task_board.h"
-#include "remote/files/contents/big_page_files.h"
-#include "remote/files/contents/file_cache.h"
+#include "remote/files/contents/cache_connection.h"
 #include "remote/process/start/cpu_difference.h"
 #include "remote/process/start/cpu_numbering.h"
 #include "remote/process/traps/filter.h"
@@ -18,7 +17,6 @@ namespace omx {
 
 struct WorkerSetup {
     std::optional<CacheClient> cache;
-    std::optional<BigPageFiles> big_pages;
     UniqueFd ns_last_pid;  // /proc/sys/kernel/ns_last_pid, open for writing
     GuestClocks clocks;
     FilterProgram filter;

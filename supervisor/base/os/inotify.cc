@@ -99,14 +99,14 @@ void Inotify::remove_watch(int watch) {
     if (watches_.empty()) close_later();
 }
 
-void Inotify::read_events(const std::function<void(int watch, uint32_t mask)>& take) {
+void Inotify::read_events(const std::function<void(int watch, uint32_t mask, std::string_view name)>& take) {
     if (!fd_) return;
     std::array<char, 4096> buffer{};
     for (ssize_t bytes = 0; (bytes = read(fd_.get(), buffer.data(), buffer.size())) > 0;) {
         inotify_event event{};
         for (size_t at = 0; at + sizeof event <= static_cast<size_t>(bytes); at += sizeof event + event.len) {
             std::memcpy(&event, &buffer.at(at), sizeof event);
-            take(event.wd, event.mask);
+            take(event.wd, event.mask, event.len ? &buffer.at(at + sizeof event) : "");
         }
     }
 }

@@ -41,7 +41,7 @@ public:
     int add_watch(const std::string& path, uint32_t mask);
     void remove_watch(int watch);
     // Takes the events that are queued.
-    void read_events(const std::function<void(int watch, uint32_t mask)>& take);
+    void read_events(const std::function<void(int watch, uint32_t mask, std::string_view name)>& take);
 
 private:
     void close();

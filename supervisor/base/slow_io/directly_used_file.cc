@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <sys/ioctl.h>
 #include <sys/syscall.h>
-#include <sys/sysmacros.h>
 
 #include <algorithm>
 #include <map>
@@ -25,14 +24,7 @@ void tell_mount_of_traffic(int fd, files::DirectTraffic traffic) {
 
 }  // namespace
 
-bool is_export_mount(uint64_t device) {
-    if (!MountView().of_device(device).is_served) return false;
-    auto wanted = fmt::format("{}:{}", major(device), minor(device));
-    std::istringstream mounts(read_proc_file("/proc/self/mountinfo"));
-    for (std::string id, parent, its, rest; mounts >> id >> parent >> its && std::getline(mounts, rest);)
-        if (its == wanted) return rest.contains(" - fuse.omxsup ");
-    return false;
-}
+bool is_export_mount(uint64_t device) { return MountView().of_device(device).is_export; }
 
 std::shared_ptr<DirectlyUsedFile> DirectlyUsedFile::of_descriptor(HomePid pid, int pidfd, int number) {
     auto& threads = FileThreads::of_this_process();

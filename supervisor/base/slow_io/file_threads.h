@@ -10,6 +10,9 @@
 
 namespace omx {
 
+// Queues of work that belongs to no single server. No device has these numbers.
+enum : uint64_t { kOutputWriter = 1ULL << 63, kOutputWaiter, kMessageWriter, kSettingsReader, kLandlockWalker };
+
 class FileThreads {
 public:
     using Work = std::function<void()>;

@@ -1,7 +1,9 @@
 #include "supervisor/base/slow_io/job_outputs.h"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 
 #include <algorithm>
 #include <condition_variable>
@@ -14,16 +16,12 @@
 #include "supervisor/base/counters/stats_file.h"
 #include "supervisor/base/os/output.h"
 #include "supervisor/base/slow_io/file_threads.h"
-#include "supervisor/base/slow_io/late_messages.h"
 #include "supervisor/base/slow_io/packed_output.h"
 
 namespace omx {
 namespace {
 
 using OutputClock = std::chrono::steady_clock;
-
-// No device has these numbers.
-constexpr uint64_t kOutputWriter = ~uint64_t{0}, kOutputWaiter = kOutputWriter - 1;
 
 // An unwritten piece is a lock on its output's socket, at the byte that is the piece's time. All supervisors share the
 // socket, so each can tell what the others still owe, and one that has died owes nothing.
@@ -39,24 +37,42 @@ bool has_mark_until(int socket, off_t last) {
     return fcntl(socket, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
 }
 
+// Returns what is left. A file is always ready, and a terminal or an old kernel's pipe knows no RWF_NOWAIT.
+std::string_view write_what_fits(int fd, std::string_view text) {
+    pollfd room{fd, POLLOUT, 0};
+    if (poll(&room, 1, 0) == 0) return text;
+    const iovec piece{const_cast<char*>(text.data()), text.size()};
+    bool is_pipe = fcntl(fd, F_GETPIPE_SZ) > 0;
+    auto bytes = is_pipe ? pwritev2(fd, &piece, 1, -1, RWF_NOWAIT) : -1;
+    if (bytes < 0 && (!is_pipe || errno == EOPNOTSUPP)) bytes = write(fd, text.data(), text.size());
+    return bytes >= 0 ? text.substr(static_cast<size_t>(bytes)) : errno == EAGAIN ? text : "";
+}
+
 class OutputQueue {
 public:
     enum class Kind : uint8_t { text, interim_stats, final_stats };
 
-    // None is ever destroyed, for the reasons that FileThreads has.
-    static OutputQueue& of_this_process() {
-        static OutputQueue* current = nullptr;
-        if (!current || current->process_ != getpid()) current = new OutputQueue();
-        return *current;
+    // A full pipe and a file server do not hold up each other, so each has a `writer`. No queue is ever destroyed, for
+    // the reasons that FileThreads has.
+    static OutputQueue& of(uint64_t writer) {
+        static std::map<uint64_t, OutputQueue*> queues;
+        auto& queue = queues[writer];
+        if (!queue || queue->process_ != getpid()) queue = new OutputQueue(writer);
+        return *queue;
+    }
+
+    [[nodiscard]] bool is_writing() {
+        const std::scoped_lock lock(mutex_);
+        return is_writing_;
     }
 
     Status add(Kind kind, int output, std::string_view text, std::string_view failure, int messages) {
-        constexpr size_t kMostBytes = 64 << 20;
+        const size_t most_bytes = writer_ == kMessageWriter ? 1 << 20 : 64 << 20;
         std::unique_lock lock(mutex_);
         if (auto* last = waiting_.empty() ? nullptr : &waiting_.back();
             last && kind == Kind::text && last->kind == kind && last->number == output && last->failure == failure) {
             // Only a trace gets so long, and the message about it must still pass.
-            if (waiting_bytes_ > kMostBytes) return fail(fmt::format("{}: its file server is too far behind", failure));
+            if (waiting_bytes_ > most_bytes) return fail(fmt::format("{}: its file server is too far behind", failure));
             last->text += text;
             waiting_bytes_ += text.size();
             return {};
@@ -69,7 +85,7 @@ public:
         lock.lock();
         waiting_.push_back(std::move(piece));
         waiting_bytes_ += text.size();
-        if (!std::exchange(is_writing_, true)) threads_.run(kOutputWriter, [this] { write_all(); });
+        if (!std::exchange(is_writing_, true)) threads_.run(writer_, [this] { write_all(); });
         return {};
     }
 
@@ -86,6 +102,8 @@ public:
     }
 
 private:
+    explicit OutputQueue(uint64_t writer) : writer_(writer) {}
+
     // Its descriptors are in the threads' table.
     struct Output {
         int socket = -1, file = -1;
@@ -113,6 +131,12 @@ private:
     }
 
     void open_and_mark(Piece& piece, int messages, bool are_messages_packed) {
+        if (writer_ == kMessageWriter) {
+            piece.owns_messages = true;
+            piece.messages = threads_.copy_of(messages).release();
+            piece.output = piece.messages < 0 ? nullptr : &outputs_[0];
+            return;
+        }
         piece.output = find_or_open(piece.number);
         if (!piece.output) return;
         set_mark(piece.output->socket, piece.mark = mark_of_now(), F_RDLCK);
@@ -146,6 +170,7 @@ private:
 
     static Status write_piece(const Piece& piece) {
         auto& output = *piece.output;
+        if (output.file < 0) return write_text(piece.messages, piece.text, "");
         if (piece.kind != Kind::text) {
             auto& stats = output.stats ? *output.stats : output.stats.emplace(output.file, piece.messages);
             return piece.kind == Kind::final_stats ? stats.write_final(piece.text) : stats.write_interim(piece.text);
@@ -157,6 +182,7 @@ private:
         return copy >= 0 && close(copy) < 0 ? Status(fail_errno(piece.failure)) : Status();
     }
 
+    uint64_t writer_;
     pid_t process_ = getpid();
     FileThreads& threads_ = FileThreads::of_this_process();
     std::map<ino_t, Output> outputs_;  // By their sockets.
@@ -171,19 +197,23 @@ private:
 
 Status write_output(int output, std::string_view text, std::string_view failure, int messages) {
     if (!packed_file(output)) return write_text(output, text, failure);
-    return OutputQueue::of_this_process().add(OutputQueue::Kind::text, output, text, failure, messages);
+    return OutputQueue::of(kOutputWriter).add(OutputQueue::Kind::text, output, text, failure, messages);
 }
 
+// A local standard error may be full, as in `omxsup run ... 2>&1 | less`. Beyond a MiB that waits, messages are
+// dropped.
 void write_message(int messages, std::string_view text) {
-    if (packed_file(messages))
-        std::ignore = write_output(messages, text, "", messages);
-    else
-        LateMessages::of_this_process().write(messages, text);
+    if (messages < 0) return;
+    if (packed_file(messages)) return void(write_output(messages, text, "", messages));
+    auto& late = OutputQueue::of(kMessageWriter);
+    const auto rest = late.is_writing() ? text : write_what_fits(messages, text);
+    if (rest.empty() || late.add(OutputQueue::Kind::text, messages, rest, "", messages) || late.is_writing()) return;
+    std::ignore = write_text(messages, rest, "");
 }
 
 Status write_packed_stats(int output, const std::string& report, bool is_final, int messages) {
     auto kind = is_final ? OutputQueue::Kind::final_stats : OutputQueue::Kind::interim_stats;
-    return OutputQueue::of_this_process().add(kind, output, report, "can't write the report of --stats", messages);
+    return OutputQueue::of(kOutputWriter).add(kind, output, report, "can't write the report of --stats", messages);
 }
 
 bool after_outputs(std::span<const int> outputs, std::optional<std::chrono::seconds> patience,
@@ -193,7 +223,7 @@ bool after_outputs(std::span<const int> outputs, std::optional<std::chrono::seco
     std::vector<int> sockets;
     for (int output : outputs)
         if (packed_file(output) && has_mark_until(output, last))
-            sockets.push_back(OutputQueue::of_this_process().socket_of(output));
+            sockets.push_back(OutputQueue::of(kOutputWriter).socket_of(output));
     auto wait = [sockets, last, until = patience ? OutputClock::now() + *patience : OutputClock::time_point::max()] {
         auto is_owed = [last](int socket) { return has_mark_until(socket, last); };
         for (auto pause = 200us; std::ranges::any_of(sockets, is_owed) && OutputClock::now() < until;
@@ -204,8 +234,8 @@ bool after_outputs(std::span<const int> outputs, std::optional<std::chrono::seco
 }
 
 void await_own_outputs() {
-    OutputQueue::of_this_process().await_end();
-    LateMessages::of_this_process().await_end();
+    OutputQueue::of(kOutputWriter).await_end();
+    OutputQueue::of(kMessageWriter).await_end();
 }
 
 }  // namespace omx

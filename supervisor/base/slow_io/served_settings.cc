@@ -11,8 +11,6 @@
 namespace omx {
 namespace {
 
-constexpr uint64_t kSettingsReader = ~uint64_t{0} - 2;  // No device has this number.
-
 ClusterKeys read_member_keys() {
     auto store = KeyStore::of_user();
     if (!store.is_member()) return {.directory = store.directory()};

@@ -8,7 +8,6 @@
 #include "supervisor/checkpoints/effects/repeats.h"
 #include "supervisor/checkpoints/undo/file_sharers.h"
 #include "supervisor/checkpoints/undo/private_files.h"
-#include "supervisor/files/delegation/holder_scan.h"
 
 namespace omx {
 

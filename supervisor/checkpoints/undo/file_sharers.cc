@@ -24,10 +24,10 @@ std::optional<uint64_t> switches_if_asleep(HomePid pid) {
     return *voluntary + *forced;
 }
 
-std::string mappings_of(HomePid pid) { return read_unless_locked(HomeTid(pid.value), "maps"); }
-
 // A deputy sleeps while its guest runs.
-bool is_deputy(HomePid pid) { return mappings_of(pid).contains(fmt::format("{:x}-", OMX_BLOB_BASE)); }
+bool is_deputy(HomePid pid) {
+    return read_unless_locked(HomeTid(pid.value), "maps").contains(fmt::format("{:x}-", OMX_BLOB_BASE));
+}
 
 std::vector<Sleeper> ancestors_of(HomePid pid) {
     std::vector<Sleeper> line;
@@ -47,17 +47,6 @@ bool may_be_same_open_file(const FileHolder& ours, const FileHolder& holder) {
 }
 
 }  // namespace
-
-// The name differs under another link or root, and the inode number on some overlays.
-bool is_mapped_by_others(int file, HomePid owner) {
-    struct stat facts{};
-    if (fstat(file, &facts) < 0) return true;
-    auto line_end = fmt::format(" {}\n", link_of_descriptor(file)), inode = fmt::format(" {} ", facts.st_ino);
-    return std::ranges::any_of(all_processes(), [&, unanswered = unanswered_questions()](HomePid pid) {
-        auto maps = pid == owner ? "" : mappings_of(pid);
-        return maps.contains(line_end) || maps.contains(inode) || unanswered_questions() != unanswered;
-    });
-}
 
 Sleeper::Sleeper(HomePid pid) : pid_(pid), switches_(switches_if_asleep(pid)) {}
 

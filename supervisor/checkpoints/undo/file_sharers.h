@@ -5,12 +5,9 @@
 
 #include "protocol/cluster/codec.h"
 #include "protocol/syscalls/marshal.h"
-#include "supervisor/files/delegation/holder_scan.h"
+#include "supervisor/process/open_files/file_holders.h"
 
 namespace omx {
-
-// By a search of /proc.
-bool is_mapped_by_others(int file, HomePid owner = {});
 
 // A process with one thread. It has done nothing for as long as it has not been woken.
 class Sleeper {

@@ -4,7 +4,7 @@
 
 #include "protocol/base/file_systems.h"
 #include "supervisor/base/os/file_lease.h"
-#include "supervisor/checkpoints/undo/file_sharers.h"
+#include "supervisor/process/open_files/file_holders.h"
 
 namespace omx {
 namespace {
@@ -53,7 +53,7 @@ std::unique_ptr<PrivateFiles::Watch> PrivateFiles::watch(int file) {
 }
 
 void PrivateFiles::read_events() {
-    inotify_.read_events([this](int watch, uint32_t mask) {
+    inotify_.read_events([this](int watch, uint32_t mask, std::string_view) {
         if (auto known = uses_.find(watch); known != uses_.end()) add_event(known->second, mask);
         if (!(mask & IN_Q_OVERFLOW)) return;
         for (auto& [number, uses] : uses_) uses.is_opened = uses.is_met = uses.is_closed = true;

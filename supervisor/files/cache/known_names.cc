@@ -54,6 +54,7 @@ void KnownNames::forget() {
     if (!mount_changes_) return;
     files_.drop("/");
     stop_watching("/");
+    requested_.clear();
     busy_.clear(), tree_.clear(), mounts_.reset();
     news_ = {.afresh = true, .moves = news_.moves + 1};
 }
@@ -240,11 +241,6 @@ bool KnownNames::is_watched(const std::string& directory) {
     return d && d->image ? d->image->is_listed() : watched(directory) != nullptr;
 }
 
-uint64_t KnownNames::size_of(const std::string& directory) const {
-    auto d = directories_.find(directory);
-    return d == directories_.end() ? 0 : d->second.bytes;
-}
-
 Bytes KnownNames::entries_of(const std::string& directory) {
     auto d = watched(directory);
     if (!d) return {};
@@ -273,28 +269,32 @@ bool KnownNames::list(const std::string& path, View entries) {
 }
 
 // The oldest ones give way. Retired pins count until the node has released them, so a quarter is left for those.
-void KnownNames::make_room(size_t files, bool pinned) {
-    while (pinned && pins_.active() + files > pins_.capacity() / 4 * 3 && !files_.oldest(true).empty()) take_back_file(files_.oldest(true));
-    while (files_.size() + files > most_files() && files_.size()) take_back_file(files_.oldest(files_.oldest(false).empty()));
+void KnownNames::make_room(bool pinned) {
+    while (pinned && pins_.active() >= pins_.capacity() / 4 * 3 && !files_.oldest(true).empty()) take_back_file(files_.oldest(true));
+    while (files_.size() >= most_files()) take_back_file(files_.oldest(files_.oldest(false).empty()));
 }
 
-size_t KnownNames::tell_files(const std::string& directory, std::span<const std::string> names, const Wish& wish) {
-    auto d = watched(directory);
-    if (!d) return 0;
+// Most files are asked for once, and a watcher would see home's own open of one of the user's.
+void KnownNames::note_request(const std::string& path, const Wish& wish) {
+    struct stat facts{};
+    if (!watched(split_path(path).first) || lstat(MountedPath(path).c_str(), &facts) < 0 || !S_ISREG(facts.st_mode)) return;
+    if (requested_.size() >= kMostNames) requested_.clear();
+    const bool is_repeated = !requested_.insert(path).second;
+    if (is_repeated || (wish.pins && (facts.st_uid != geteuid() || is_below(inner_path_of(path), "/usr")))) tell_file(path, wish);
+}
+
+void KnownNames::tell_file(const std::string& path, const Wish& wish) {
+    auto [in, name] = split_path(path);
+    auto d = watched(in);
+    if (!d) return;
     auto possible = wish;
     possible.pins &= d->mount.may_pin;
-    size_t most = std::min(possible.pins ? most_at_once() : names.size(), most_files() / 4), count = 0;
-    make_room(std::min(most, names.size()), possible.pins);
-    std::vector<ToldName> told;
-    for (auto name = names.begin(); name != names.end() && count < most && !(possible.pins && pins_.is_full()); ++name) {
-        auto path = join_path(directory, *name);
-        if (files_.satisfies(path, possible)) continue;
-        bool had_facts = files_.has(path);
-        if (auto file = files_.watch(path, d->mount, possible)) told.push_back(*file), count++;
-        else if (had_facts) told.push_back({.name = *name});
-    }
-    if (!told.empty()) tell(directory, std::move(told));
-    return count;
+    if (files_.satisfies(path, possible)) return;
+    make_room(possible.pins);
+    if (possible.pins && pins_.is_full()) return;
+    bool had_facts = files_.has(path);
+    if (auto file = files_.watch(path, d->mount, possible)) tell(in, {*file});
+    else if (had_facts) tell(in, {{.name = name}});
 }
 
 // The node may list it only where home's own open file can go on from the offsets of ours.
@@ -351,28 +351,16 @@ void KnownNames::look() {
     std::array<pollfd, 2> both{{{changes_.fd(), POLLIN, 0}, {mount_changes_.get(), POLLPRI, 0}}};
     poll(both.data(), both.size(), 0);
     if (both[1].revents) forget();                       // other names lie at the same paths, and no event says so
-    if (both[0].revents) read_changes();
+    if (both[0].revents) changes_.read_events(std::bind_front(&KnownNames::on_event, this));
     for (const auto& path : polled_.outdated()) take_back_directory(path);
 }
 
-void KnownNames::poll_files() {
-    for (const auto& path : files_.poll()) take_back_file(path);
-}
-
-void KnownNames::read_changes() {
-    alignas(inotify_event) std::array<char, 16 << 10> buffer;
-    for (ssize_t n; (n = read(changes_.fd(), buffer.data(), buffer.size())) > 0;) {
-        for (auto at = buffer.data(); at < buffer.data() + n;) {
-            auto event = reinterpret_cast<const inotify_event*>(at);
-            at += sizeof *event + event->len;
-            if (event->mask & IN_Q_OVERFLOW) forget();
-            for (auto& path : files_.outdated_by(event->wd, event->mask)) take_back_file(path);
-            auto found = paths_.find(event->wd);
-            if (found == paths_.end()) continue;         // nobody watches it any more
-            auto name = event->len ? std::string_view(event->name) : std::string_view();
-            for (auto& path : std::vector(found->second)) on_change(path, event->mask, name);
-        }
-    }
+void KnownNames::on_event(int watch, uint32_t mask, std::string_view name) {
+    if (mask & IN_Q_OVERFLOW) forget();
+    for (auto& path : files_.outdated_by(watch, mask)) take_back_file(path);
+    auto found = paths_.find(watch);
+    if (found == paths_.end()) return;                   // nobody watches it any more
+    for (auto& path : std::vector(found->second)) on_change(path, mask, name);
 }
 
 void KnownNames::on_change(const std::string& directory, uint32_t what, std::string_view name) {

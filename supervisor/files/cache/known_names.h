@@ -7,7 +7,6 @@
 #pragma once
 #include <chrono>
 #include <map>
-#include <span>
 #include <unordered_set>
 
 #include "protocol/metadata/name_tree.h"
@@ -26,17 +25,14 @@ public:
         : pins_(pins), changes_(changes), read_mounts_(std::move(read_mounts)) {}
     // Tells the names on the way. `from`: where a relative path begins.
     NameTree::Found walk(std::string_view path, const std::string& from, bool follows);
-    // Tells the attributes of regular files in a directory that has been walked to. Returns how many are new to the node.
-    size_t tell_files(const std::string& directory, std::span<const std::string> names, const Wish&);
+    // A guest has had to ask home for this file. It is told if it is likely to be asked for again.
+    void note_request(const std::string& path, const Wish&);
+    // Tells the attributes of a regular file in a directory that has been walked to.
+    void tell_file(const std::string& path, const Wish&);
     // Likewise of a directory, with its entries if it is pinned. False: they wouldn't hold.
     bool tell_directory(const std::string& path, const Wish&);
-    // Of a watched, local directory. Else empty, and 0.
-    Bytes entries_of(const std::string& directory);
-    uint64_t size_of(const std::string& directory) const;
-    size_t most_at_once() const { return std::max<size_t>(pins_.capacity() / 4, 16); }
     // Whether the node would hear that it has moved.
     bool is_watched(const std::string& directory);
-    bool is_local_directory(const std::string& path) { return watched(path); }
     bool is_listed(const std::string& path) const { return directories_.contains(path) && directories_.at(path).is_listed; }
     bool is_local(uint64_t mount);
     bool in_use() const { return changes_.fd() >= 0; }
@@ -44,10 +40,6 @@ public:
     // Looks what has changed. Costs one system call if nothing has, one more for each polled name, and none before
     // anything was told.
     void look();
-    // The same for the files that have been sent ahead without a lease. It costs a system call for each.
-    void poll_files();
-    size_t polled_files() const { return files_.polled(); }
-    void note_open(PinId pin) { files_.note_open(pin); }
     uint64_t moves() const { return news_.moves; }
     bool has_news() const { return news_.afresh || news_.moves != moves_told_ || !news_.told.empty() || pins_.has_news(); }
     // Since the last time, in order; nullopt: there is none.
@@ -92,7 +84,8 @@ private:
     Directory* entered(const std::string& path);
     Directory* watched(const std::string& path);
     bool list(const std::string& path, View entries);
-    void make_room(size_t files, bool pinned);
+    Bytes entries_of(const std::string& directory);
+    void make_room(bool pinned);
     void tell(const std::string& directory, std::vector<ToldName>, bool is_all = false);
     void take_back(const std::string& directory, std::string_view name, bool is_directory);
     void take_back_directory(const std::string& path);
@@ -100,7 +93,7 @@ private:
     void stop_watching(const std::string& path);
     void on_change(const std::string& directory, uint32_t what, std::string_view name);
     void on_use(const std::string& directory, bool is_itself);
-    void read_changes();
+    void on_event(int watch, uint32_t mask, std::string_view name);
     const MountTable& mounts();
     void drop_facts(const std::string& directory);
 
@@ -117,6 +110,7 @@ private:
     WatchedFiles files_{pins_, changes_};
     PolledNames polled_;
     std::unordered_set<std::string> busy_;    // directories that aren't worth a list
+    std::unordered_set<std::string> requested_;
     NamesFrame news_;
     uint64_t moves_told_ = 0;
     ContainerViews views_{std::bind_front(&KnownNames::on_view_end, this)};

@@ -8,7 +8,6 @@
 #include <algorithm>
 #include <filesystem>
 #include <fstream>
-#include <sstream>
 
 #include "loader/dump/original_files.h"
 #include "loader/os/cpu_usage.h"
@@ -47,18 +46,6 @@ std::string path_behind(const std::string& link) {
     bool is_there = path.starts_with('/') && cached_statx(AT_FDCWD, link.c_str(), opened) && S_ISDIR(opened.stx_mode) &&
                     cached_statx(find_local_file(path, mounts).get(), "", named);
     return is_there && opened.stx_ino == named.stx_ino && opened.stx_mnt_id == named.stx_mnt_id ? path : std::string();
-}
-
-// Where programs are looked for: $PATH.
-const std::vector<std::string>& search_path() {
-    static const auto path = [] {
-        std::vector<std::string> all;
-        std::istringstream directories(getenv("PATH") ? getenv("PATH") : "");
-        for (std::string one; std::getline(directories, one, ':');)
-            if (one.starts_with('/')) all.push_back(one);
-        return all;
-    }();
-    return path;
 }
 
 // A security module may give a new program other rights than we have.
@@ -106,14 +93,6 @@ void MetadataServer::send(const cache::FromHome& message) {
 
 // ---- ahead of replies and images ----
 
-// Who doesn't find a program in one directory asks for it in the next.
-void MetadataServer::tell_along_path(std::string_view program) {
-    auto name = program.substr(std::min(program.rfind('/'), program.size()));
-    auto& path = search_path();
-    auto here = std::ranges::find(path, program.substr(0, program.size() - name.size()));
-    while (here != path.end() && ++here != path.end()) known_names_.walk(*here + std::string(name), "", true);
-}
-
 // Empty unless every part is watched, and the directory lies there still by then.
 std::string MetadataServer::watched_path_behind(const std::string& link, const ContainerView* view) {
     auto find = [&] { return view ? view->path_behind(link) : path_behind(link); };
@@ -158,19 +137,9 @@ PinId MetadataServer::tell_of_names(Thread& t, int64_t result, const cache::Open
     WatchedFiles::Wish wish{.pins = opened != nullptr, .permissions = question->wants == permission,
                             .allows_users_files = setup_.node_features.has(Feature::user_files)};
     bool wants_more = result >= 0 && !found.path.empty() && (opened || question->wants == facts || wish.permissions);
-    struct stat file{};
-    if (result == -ENOENT) tell_along_path(path);
     if (!wants_more) return 0;
-    bool was_polling = known_names_.polled_files() > 0;
-    if (found.kind == NameKind::directory) {
-        if (is_observed_) return 0;
-        if (opened) prefetcher_.on_directory(found.path, question->directory >= 0);
-        else prefetcher_.on_directory_facts(found.path, wish);
-    } else if (!is_observed_ && known_names_.is_local_directory(split_path(found.path).first) &&
-               lstat(MountedPath(found.path).c_str(), &file) == 0 && S_ISREG(file.st_mode)) {
-        prefetcher_.on_file(found.path, file, wish);
-    }
-    if (!was_polling && known_names_.polled_files()) names_look_.ring_in(std::chrono::milliseconds(1));
+    if (!is_observed_ && found.kind == NameKind::directory) known_names_.tell_directory(found.path, wish);
+    else if (!is_observed_) known_names_.note_request(found.path, wish);
     if (!opened) return 0;
     found = known_names_.walk(found.path, "", false);
     bool is_same = found.pin && found.facts->st_dev == opened->facts.st_dev && found.facts->st_ino == opened->facts.st_ino;
@@ -275,7 +244,6 @@ bool MetadataServer::open_pinned(Thread& t, const CallHead& head) {
         return t.told.waiting.push_back(open_by_path(t, *view->pinned(head.args[0]), static_cast<int>(head.args[2] & kKept), number)), true;
     auto pin = pins_.find(head.args[0]);
     if (!pin) return false;
-    known_names_.note_open(head.args[0]);
     on_cached_open_(*t.process, pin->get());
     // O_NOFOLLOW would refuse the link in /proc, unless something follows that.
     auto flags = head.args[2] & (head.args[2] & O_DIRECTORY ? kKept : kKept & ~uint64_t{O_NOFOLLOW});
@@ -340,10 +308,7 @@ void MetadataServer::send_content(const cache::FetchContent& fetch, View data, i
     stats_.calls[SYS_read].bytes_in += content.data.size();
     if (auto t = fetch.is_awaited ? table_.thread(fetch.source.tid) : nullptr)
         t->process->calls++, stats_.link_times.note_exchange(t->process->pid, monotonic_seconds());
-    // The node takes a pin's content only with the ctime that it knows.
-    sends_old_news_ = fetch.source.pin != 0;
     send(content);
-    sends_old_news_ = false;
 }
 
 bool MetadataServer::apply(const cache::NoteRead& note) {
@@ -374,17 +339,16 @@ bool MetadataServer::apply(const cache::NoteOpened& note) {
 
 void MetadataServer::forget_names() {
     known_names_.forget();
-    prefetcher_.forget();
     if (!session_.is_up()) known_names_.take_news(), pins_.release_all();
 }
 
 // Who waits for a file by asking again and again hears nothing else from us, ahead of which he could be told. Changes come in bursts,
 // and mostly some answer takes them along: so a moment later. Mounts can't be waited for by the loop, which would use up their event.
 void MetadataServer::watch_names() {
-    constexpr std::chrono::milliseconds kSoon{5}, kForPolling{50}, kNowAndThen{1000};
+    constexpr std::chrono::milliseconds kSoon{5}, kNowAndThen{1000};
     if (!session_.is_up()) return;
     link_.send_leader();
-    if (known_names_.holds_anything()) names_look_.ring_in(known_names_.polled_files() ? kForPolling : kNowAndThen);
+    if (known_names_.holds_anything()) names_look_.ring_in(kNowAndThen);
     if (!known_names_.in_use()) return;
     loop_.watch_readable(inotify_.fd(), [this, kSoon] {
         names_look_.ring_in(kSoon);
@@ -395,10 +359,8 @@ void MetadataServer::watch_names() {
 Bytes MetadataServer::news_of_names() {
     if (known_names_.holds_anything() && !names_look_.is_set()) names_look_.ring_in(std::chrono::milliseconds(1));
     known_names_.look();
-    if (!sends_old_news_) known_names_.poll_files();
     auto news = known_names_.take_news();
     if (!news) return {};
-    if (news->afresh) prefetcher_.forget();
     if (std::exchange(moves_told_, news->moves) != news->moves)
         for (auto& [pid, p] : table_.processes()) p->names_from.reset();
     return encode_frame(*news);

@@ -2,7 +2,7 @@
 // invalidates them. It owns what the node has been told.
 #pragma once
 #include "protocol/metadata/messages.h"
-#include "supervisor/files/cache/prefetcher.h"
+#include "supervisor/files/cache/known_names.h"
 #include "supervisor/process/open_files/direct.h"
 #include "supervisor/process/records/deputies.h"
 
@@ -69,7 +69,6 @@ private:
     Bytes describe_image_file(Thread&, int number);
     void probe_if_due(Thread&);
     void send_content(const cache::FetchContent&, View data, int64_t ctime_ns);
-    void tell_along_path(std::string_view program);
     void watch_names();
     void send(const cache::FromHome&);
     PinnedFiles::Pin file_behind(const cache::FileReference&);
@@ -94,13 +93,11 @@ private:
     Inotify inotify_{Inotify::Purpose::cache};
     KnownNames known_names_{pins_, inotify_};
     ContainerViews& views_ = known_names_.views();
-    Prefetcher prefetcher_{known_names_};
     uint64_t moves_told_ = 0;
     size_t reads_of_images_ = 0;
     bool direct_ = may_run_calls_directly();
     bool is_observed_ = false;  // A guest has added an inotify watch, and would notice what the cache does with files.
     bool keeps_pins_ = false;
-    bool sends_old_news_ = false;  // The frame that is leaving shows no state that the node has not been told of.
 };
 
 }  // namespace omx

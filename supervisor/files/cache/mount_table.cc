@@ -1,6 +1,8 @@
 #include "supervisor/files/cache/mount_table.h"
 #include "loader/os/automounts.h"
+#include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
+#include "loader/os/mountinfo.h"
 #include "supervisor/files/containers/container_view.h"
 
 #include <fcntl.h>
@@ -8,8 +10,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <fstream>
-#include <sstream>
 #include <vector>
 
 namespace omx {
@@ -52,50 +52,34 @@ time_t MountTraits::keeps_access_time_until(const struct stat& facts) const {
     return is_later(facts.st_mtim) && is_later(facts.st_ctim) && until > now + kMinute ? until : 0;
 }
 
-MountTable::MountTable(std::istream& lines, const std::vector<std::string>& kept_paths,
-                       std::string_view start_directory) {
-    std::stringstream text;
-    text << lines.rdbuf();
-    read(text.str(), kept_paths, start_directory, nullptr);
-}
-
 void MountTable::add(const ContainerView& view) {
     read(view.mountinfo(), std::vector<std::string>(view.identity().may_unmount, "/usr"), "/", &view);
 }
 
 void MountTable::read(const std::string& lines, const std::vector<std::string>& kept_paths,
                       std::string_view start_directory, const ContainerView* view) {
-    std::istringstream text(lines);
-    const MountKinds kinds(text.str(), true);
-    const Automounts automounts(text.str());
-    for (std::string line; std::getline(text, line);) {
-        MountTraits mount;
-        std::string unused, root, place, options, type;
-        std::istringstream fields(line);
-        fields >> mount.id >> unused >> unused >> root >> place >> options;
-        while (fields >> unused && unused != "-") {
-        }
-        fields >> type;
-        auto has = [all = "," + options + ","](std::string_view option) {
-            return all.contains("," + std::string(option) + ",");
-        };
-        mount.system = file_system_named(type);
+    const MountKinds kinds(lines, true);
+    const Automounts automounts(lines);
+    for (const auto& entry : parse_mountinfo(lines)) {
+        MountTraits mount{.id = entry.id, .system = file_system_named(entry.type)};
+        const auto& place = entry.place;
         bool is_autofs = automounts.is_autofs(mount.id);
-        if (!fields || (!is_autofs && !is_local_storage(kinds.by_id(mount.id).value_or(MountKind())))) continue;
+        if (!is_autofs && !is_local_storage(kinds.by_id(mount.id).value_or(MountKind()))) continue;
         if (view && !view->is_local(mount.id)) continue;
-        place = unescape_mount_path(place);
         if (is_autofs)
             mount.names = MountTraits::Names::automounts;
-        else if (!mount.system.notifies || has("nosymfollow"))
+        else if (!mount.system.notifies || entry.has("nosymfollow"))
             mount.names = MountTraits::Names::ways_to_mounts;
         else
             cached_places_.insert(view ? view->prefix() + place : place);
         mount.passes_autofs = is_autofs || automounts.may_expire(mount.id);
         mount.may_poll = !automounts.may_expire(mount.id) || is_below(start_directory, place);
         using enum MountTraits::AccessTimes;
-        mount.access_times = has("noatime") || has("ro") ? never : has("relatime") ? relative : always;
-        mount.may_execute = !has("noexec");
-        if (type == "overlay" && !view && root == "/") mount.upper_layer_born = birth_time(place, mount.id);
+        mount.access_times = entry.has("noatime") || entry.has("ro") ? never
+                             : entry.has("relatime")                 ? relative
+                                                                     : always;
+        mount.may_execute = !entry.has("noexec");
+        if (entry.type == "overlay" && !view && entry.root == "/") mount.upper_layer_born = birth_time(place, mount.id);
         auto is_held = [&](const std::string& path) { return is_below(path, place); };
         mount.may_pin = mount.may_poll && !is_below(place, "/media") && !is_below(place, "/run/media") &&
                         (kept_paths.empty() || std::ranges::any_of(kept_paths, is_held));
@@ -105,10 +89,10 @@ void MountTable::read(const std::string& lines, const std::vector<std::string>& 
 
 // Root's job may unmount anything, but hardly what it has been started from.
 MountTable MountTable::of_this_process() {
-    std::ifstream lines("/proc/self/mountinfo");
     const char* start = getenv("PWD");
     if (!start) start = "/";
-    return {lines, geteuid() == 0 ? std::vector<std::string>{"/usr", start} : std::vector<std::string>(), start};
+    return {read_proc_file("/proc/self/mountinfo"),
+            geteuid() == 0 ? std::vector<std::string>{"/usr", start} : std::vector<std::string>(), start};
 }
 
 std::optional<MountTraits> MountTable::find(uint64_t id) const {

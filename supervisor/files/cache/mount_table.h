@@ -3,7 +3,6 @@
 #include <sys/stat.h>
 
 #include <chrono>
-#include <istream>
 #include <optional>
 #include <set>
 #include <string>
@@ -46,7 +45,10 @@ class MountTable {
 public:
     // `lines` are those of /proc/PID/mountinfo. If `kept_paths` has any, only the mounts that hold these get pins.
     // Of the automounts, only those that hold `start_directory` do.
-    MountTable(std::istream& lines, const std::vector<std::string>& kept_paths, std::string_view start_directory = "/");
+    MountTable(const std::string& lines, const std::vector<std::string>& kept_paths,
+               std::string_view start_directory = "/") {
+        read(lines, kept_paths, start_directory, nullptr);
+    }
     static MountTable of_this_process();
     // Adds its local mounts. Their ids are unique among all namespaces.
     void add(const ContainerView&);

@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "loader/dump/held_files.h"
+#include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"
 #include "supervisor/process/records/process_table.h"
 
@@ -15,9 +16,8 @@ namespace {
 bool may_share_offset(HomePid pid, const cache::InheritedDescriptor& descriptor, const ProcessTable& table) {
     if (!S_ISREG(descriptor.facts.st_mode) && !S_ISDIR(descriptor.facts.st_mode)) return false;
     auto link = fmt::format("/proc/{}/fd/{}", pid.value, descriptor.fd);
-    // The link's permissions show the access mode. The node holds a shared offset only for readers.
-    struct stat mode{};
-    if (lstat(link.c_str(), &mode) == 0 && (mode.st_mode & S_IWUSR)) return false;
+    // The node holds a shared offset only for readers.
+    if (is_open_for_writing(HomeTid(pid.value), descriptor.fd)) return false;
     std::error_code error;
     auto name = std::filesystem::read_symlink(link, error);
     auto unanswered = unanswered_questions();

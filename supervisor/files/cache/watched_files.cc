@@ -7,35 +7,16 @@
 #include <algorithm>
 
 #include "loader/os/automounts.h"
-#include "protocol/base/present.h"
 #include "protocol/metadata/container_paths.h"
 #include "supervisor/base/os/file_lease.h"
-#include "supervisor/files/cache/late_writer.h"
 #include "supervisor/process/open_files/file_writers.h"
 
 namespace omx {
-
-using namespace std::chrono_literals;
 
 namespace {
 
 // Setting only the access time raises IN_ACCESS, and renaming another hard link changes the ctime.
 constexpr uint32_t kFileEvents = IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE | IN_ACCESS | IN_MOVE_SELF;
-
-// So many polls of a file cost about as much as sending it.
-constexpr unsigned kPolls = 16;
-
-// A file that has just been written will be written again. One that is more private than its neighbour may be a secret,
-// which should not reach a node unasked.
-bool is_worth_sending_ahead(const struct stat& facts, mode_t neighbour) {
-    return age_of_change(facts) > 1s && !(neighbour & ~facts.st_mode & (S_IRGRP | S_IROTH));
-}
-
-// A pin keeps a removed file's disk space until the node has released it, and no node fetches a larger file ahead.
-bool is_worth_pinning_ahead(const struct stat& facts) {
-    constexpr off_t kMostBytes = 256 << 10, kBlockBytes = 512;
-    return std::max(facts.st_size, facts.st_blocks * kBlockBytes) <= kMostBytes;
-}
 
 bool is_on_mount(int fd, const MountTraits& mount) {
     struct statx facts{};
@@ -59,23 +40,18 @@ std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path,
     struct stat facts{};
     const MountedPath way(path, mount.passes_autofs);
     if (lstat(way.c_str(), &facts) < 0 || !S_ISREG(facts.st_mode) || !has_distinct_ctime(facts)) return std::nullopt;
-    bool is_used = !wish.neighbour_of;
-    if ((!is_used && !is_worth_sending_ahead(facts, *wish.neighbour_of)) || !inotify_.has_room()) return std::nullopt;
+    if (!inotify_.has_room()) return std::nullopt;
     bool is_image = mount.system.stamps == FileSystem::Stamps::immutable,
          is_systems = is_installed(inner_path_of(path), facts);
     // Root's job can write installed files like any others, so it has to look for their writers.
     bool is_trusted = is_image || (is_systems && geteuid() != 0);
     // Each exec opens its program, and only a pin can show that this was not for writing.
-    bool is_program_of_root = is_used && is_systems && !is_trusted && (facts.st_mode & S_IXUSR);
-    bool pins = (wish.pins || is_program_of_root) && mount.may_pin && !pins_.is_full() &&
-                (is_used || is_worth_pinning_ahead(facts));
+    bool is_program_of_root = is_systems && !is_trusted && (facts.st_mode & S_IXUSR);
+    bool pins = (wish.pins || is_program_of_root) && mount.may_pin && !pins_.is_full();
     // The kernel grants a lease, and O_NOATIME, only to the owner.
     bool is_own = (wish.allows_users_files || is_systems) && (facts.st_uid == geteuid() || geteuid() == 0);
-    File file{.is_readable = is_own && (pins || (is_used && !is_trusted)),
-              .is_used = is_used,
-              .passes_autofs = mount.passes_autofs};
-    if ((!is_own && !is_trusted) || FileLease::excludes_opens_of(facts) || LateWriter::exists_for(facts))
-        return std::nullopt;
+    File file{.is_readable = is_own && (pins || !is_trusted), .passes_autofs = mount.passes_autofs};
+    if ((!is_own && !is_trusted) || FileLease::excludes_opens_of(facts)) return std::nullopt;
     int how = file.is_readable ? O_RDONLY | O_NONBLOCK | O_NOCTTY | O_NOATIME : O_PATH;
     UniqueFd fd(open(way.c_str(), how | O_NOFOLLOW | O_CLOEXEC));
     if (!fd || !is_on_mount(fd.get(), mount)) return std::nullopt;
@@ -85,13 +61,10 @@ std::optional<WatchedFiles::File> WatchedFiles::inspect(const std::string& path,
     file.watch = inotify_.add_watch(way.text(), mask | IN_DONT_FOLLOW | IN_MASK_ADD);
     if (file.watch < 0) return std::nullopt;
     paths_[file.watch].push_back(path);
-    auto writers = file.is_readable && is_used ? other_writers_of(fd.get()) : OtherWriters::unknown;
+    auto writers = file.is_readable ? other_writers_of(fd.get()) : OtherWriters::unknown;
     is_trusted |= is_systems && mount.is_in_lower_layer(facts);
-    file.needs_polling = !is_used && !is_trusted && mount.system.leases == FileSystem::Leases::all_writers;
-    // Polling shows every change of the attributes, but a change of the content only if that sets the ctime.
-    if (file.needs_polling) pins = pins && make_stores_stamp_at_once(fd.get(), facts);
     struct stat now{};
-    if (writers == OtherWriters::some || (writers == OtherWriters::unknown && !is_trusted && !file.needs_polling) ||
+    if (writers == OtherWriters::some || (writers == OtherWriters::unknown && !is_trusted) ||
         fstat(fd.get(), &now) < 0 || !have_same_state(now, facts))
         return unwatch(file.watch, path), std::nullopt;
 
@@ -114,13 +87,6 @@ bool WatchedFiles::is_stamped_by_reads(const MountTraits& mount, const struct st
     return !until;
 }
 
-// A second attempt to pin a file ahead would fail as the first did.
-bool WatchedFiles::serves(const File& file, const Wish& wish) {
-    if (!wish.neighbour_of && !file.is_used && (file.needs_polling || !file.told.pin)) return false;
-    if (!wish.pins || file.told.pin) return true;
-    return wish.neighbour_of && (file.was_wished_pinned || !is_worth_pinning_ahead(present(file.told.facts)));
-}
-
 bool WatchedFiles::satisfies(const std::string& path, const Wish& wish) const {
     auto found = files_.find(path);
     return found != files_.end() && serves(found->second, wish) && !wish.permissions;
@@ -129,15 +95,10 @@ bool WatchedFiles::satisfies(const std::string& path, const Wish& wish) const {
 const ToldName* WatchedFiles::watch(const std::string& path, const MountTraits& mount, const Wish& wish) {
     auto found = files_.find(path);
     if (found == files_.end() || !serves(found->second, wish)) {
-        auto renewed = wish;
-        if (found != files_.end() && found->second.is_used) renewed.neighbour_of.reset();
         drop(path);
-        auto file = inspect(path, mount, renewed);
+        auto file = inspect(path, mount, wish);
         if (!file) return nullptr;
         file->age = ++last_age_;
-        file->was_wished_pinned = wish.pins;
-        if (file->needs_polling) polls_left_[path] = kPolls;
-        if (!file->is_used && file->told.pin) unused_pins_[file->told.pin] = path;
         by_age_[file->told.pin != 0][file->age] = path;
         found = files_.emplace(path, std::move(*file)).first;
     }
@@ -145,30 +106,12 @@ const ToldName* WatchedFiles::watch(const std::string& path, const MountTraits& 
     return &found->second.told;
 }
 
-void WatchedFiles::note_open(PinId pin) {
-    auto unused = unused_pins_.extract(pin);
-    if (!unused) return;
-    const auto& path = unused.mapped();
-    auto& file = files_.at(path);
-    file.is_used = true;
-    if (!file.needs_polling || !has_no_other_writer(pins_.find(pin)->get()) || !is_unchanged(path, file)) return;
-    file.needs_polling = false;
-    polls_left_.erase(path);
-}
-
 bool WatchedFiles::is_unchanged(const std::string& path, const File& file) const {
     const auto& told = file.told;
     struct stat now{};
     int result = told.pin ? fstat(pins_.find(told.pin)->get(), &now)
                           : lstat(MountedPath(path, file.passes_autofs).c_str(), &now);
-    return result == 0 && told.facts && have_same_state(now, *told.facts) && !LateWriter::exists_for(now);
-}
-
-std::vector<std::string> WatchedFiles::poll() {
-    std::vector<std::string> outdated;
-    for (auto& [path, left] : polls_left_)
-        if (left-- == 0 || !is_unchanged(path, files_.at(path))) outdated.push_back(path);
-    return outdated;
+    return result == 0 && told.facts && have_same_state(now, *told.facts);
 }
 
 // An open may be followed by a mapping, which changes the access time without an event.
@@ -176,7 +119,7 @@ bool WatchedFiles::survives(const std::string& path, const File& file, uint32_t 
     const auto& told = file.told;
     if (mask & ~(IN_OPEN | IN_ACCESS)) return false;
     if (mask & IN_OPEN)
-        return file.is_readable && file.is_used && !told.traits.is_stamped_by_reads &&
+        return file.is_readable && !told.traits.is_stamped_by_reads &&
                other_writers_of(pins_.find(told.pin)->get()) != OtherWriters::some;
     return is_unchanged(path, file);
 }
@@ -216,8 +159,6 @@ void WatchedFiles::drop(const std::string& path) {
         }
         unwatch(file.watch, its_path);
         by_age_[file.told.pin != 0].erase(file.age);
-        polls_left_.erase(its_path);
-        unused_pins_.erase(file.told.pin);
         pins_.retire(file.told.pin);
         at = files_.erase(at);
     }

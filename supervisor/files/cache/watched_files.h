@@ -1,8 +1,5 @@
 // The regular files whose attributes or contents the node has cached. Each has an inotify watch of its own, which
 // covers its other hard links. A store through a mapping raises no event, so a file must be known to have no writer.
-//
-// That takes a lease, which can make another process's open fail. A file that the job has not used therefore gets none.
-// It is polled instead: its attributes are compared before each frame, and it is dropped after a few frames.
 #pragma once
 #include <limits>
 #include <map>
@@ -19,8 +16,6 @@ public:
     struct Wish {
         bool pins = false, permissions = false;
         bool allows_users_files = true;
-        // Of a file that no guest has asked for: the permission bits of the one that has led to it.
-        std::optional<mode_t> neighbour_of;
     };
 
     WatchedFiles(PinnedFiles& pins, Inotify& inotify) : pins_(pins), inotify_(inotify) {}
@@ -29,11 +24,6 @@ public:
     const ToldName* watch(const std::string& path, const MountTraits&, const Wish&);
     [[nodiscard]] bool satisfies(const std::string& path, const Wish&) const;
     [[nodiscard]] bool has(const std::string& path) const { return files_.contains(path); }
-    // A guest has opened this pin, so its file may get a lease from now on.
-    void note_open(PinId);
-    // The polled files that have changed, or that are not worth polling any longer.
-    std::vector<std::string> poll();
-    [[nodiscard]] size_t polled() const { return polls_left_.size(); }
     // The paths of which the node must hear after this event.
     std::vector<std::string> outdated_by(int watch, uint32_t mask);
     // That file, or all below that directory.
@@ -50,13 +40,11 @@ private:
         int watch = -1;
         uint64_t age = 0;
         bool is_readable = false;  // Its pin is, so that a lease can show whether it has a writer.
-        bool is_used = false;      // By the job.
         bool passes_autofs = false;
-        bool needs_polling = false, was_wished_pinned = false;
         ToldName told;
     };
     std::optional<File> inspect(const std::string& path, const MountTraits&, const Wish&);
-    static bool serves(const File&, const Wish&);
+    static bool serves(const File& file, const Wish& wish) { return !wish.pins || file.told.pin; }
     bool is_unchanged(const std::string& path, const File&) const;
     bool survives(const std::string& path, const File&, uint32_t mask) const;
     void unwatch(int watch, const std::string& path);
@@ -66,8 +54,6 @@ private:
     std::map<std::string, File> files_;
     std::unordered_map<int, std::vector<std::string>> paths_;  // By watch.
     std::array<std::map<uint64_t, std::string>, 2> by_age_;    // Without and with a pin.
-    std::unordered_map<std::string, unsigned> polls_left_;     // By path.
-    std::unordered_map<PinId, std::string> unused_pins_;
     uint64_t last_age_ = 0;
     time_t holds_until_ = std::numeric_limits<time_t>::max();
 };

@@ -10,6 +10,7 @@
 #include "loader/os/automounts.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
+#include "loader/os/mountinfo.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "protocol/metadata/container_paths.h"
@@ -101,24 +102,18 @@ std::shared_ptr<ContainerView> ContainerView::of(HomeTid tid, const Identity& id
 // The kernel forbids changes to the layers of a mounted overlay, so one without an upper layer never changes.
 void ContainerView::sort_mounts(HomeTid tid) {
     mountinfo_ = proc_text_of(tid, "mountinfo");
-    const MountKinds kinds(mountinfo_, false);
     const Automounts automounts(mountinfo_);
     MountView mounts(tid);
-    std::istringstream lines(mountinfo_);
-    for (std::string line; std::getline(lines, line);) {
-        uint64_t id = 0;
-        std::string unused, place, options;
-        std::istringstream(line) >> id >> unused >> unused >> unused >> place >> options;
-        auto device = kinds.by_id(id).value_or(MountKind()).device;
-        bool is_served = mounts.of_device(device).is_served;
-        bool never_changes =
-            line.contains(" - overlay ") ? !line.contains(",upperdir=") : line.contains(" - fuse.squashfuse");
+    for (const auto& mount : parse_mountinfo(mountinfo_)) {
+        bool is_served = mounts.of_device(mount.device).is_served;
+        bool never_changes = mount.type == "overlay" ? !mount.system_options.contains(",upperdir=")
+                                                     : mount.type.starts_with("fuse.squashfuse");
         // Its directories are kept open, which would make an unmount fail.
         bool is_image =
-            is_served && never_changes && !options.contains("nosymfollow") && (place == "/" || !identity_.may_unmount);
-        if (!is_served && !automounts.may_expire(id)) local_mounts_.insert(id);
-        if (is_image) server_ = device;
-        images_[place == "/" ? "" : unescape_mount_path(place)] = is_image ? id : 0;
+            is_served && never_changes && !mount.has("nosymfollow") && (mount.place == "/" || !identity_.may_unmount);
+        if (!is_served && !automounts.may_expire(mount.id)) local_mounts_.insert(mount.id);
+        if (is_image) server_ = mount.device;
+        images_[mount.place == "/" ? "" : mount.place] = is_image ? mount.id : 0;
     }
 }
 

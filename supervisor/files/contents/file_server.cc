@@ -1,4 +1,3 @@
-// Files whose content the node wants: named by a handle that home gave out, sent in pieces that never delay a call.
 #include "supervisor/files/contents/file_server.h"
 
 #include <fcntl.h>
@@ -15,16 +14,10 @@
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/process/open_files/file_writers.h"
 #include "supervisor/process/open_files/kept_files.h"
-#include "supervisor/process/open_files/outsiders.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
 
 namespace omx {
-
-namespace {
-constexpr size_t kPieceBytes = 256 << 10;
-constexpr size_t kQueueBytes = 1 << 20;  // so much may wait in the link
-}  // namespace
 
 Result<FileKey> FileServer::register_file(HomePid pid, UniqueFd file) {
     if (files_.size() >= most_files_)
@@ -83,73 +76,12 @@ const NamedFile* FileServer::begin_read(uint64_t handle) {
     return &file->second;
 }
 
-void FileServer::on_file_get(uint64_t id, const FileGet& get) {
-    if (!begin_read(get.handle))
-        return session_.link_lost({fmt::format("the node asked for a file by the unknown handle {}", get.handle)});
-    transfers_.push_back(
-        {id, get.handle, get.offset, get.offset + std::min<uint64_t>(get.bytes, ~uint64_t{0} - get.offset)});
-    send_files();
-}
-
-void FileServer::on_file_done(const FileDone& done) {
-    files_.erase(done.handle);
-    std::erase_if(transfers_, [&](auto& t) { return t.handle == done.handle; });
-}
-
 ssize_t NamedFile::read(uint64_t offset, Bytes& to) const {
     auto own = reader.lock();                   // reading by the program's own open file would count as an access
     bool silently = own && is_path_only(own->get());
     int file = own && !silently ? own->get() : fd.get();
     MappedPiece mapped(file, offset, silently ? to.size() : 0);
     return read_silently(file, offset, mapped.bytes(), to);
-}
-
-FileData FileServer::send_piece(const Transfer& t, uint64_t bytes) {
-    FileData data{.handle = t.handle, .offset = t.at, .last = t.at + bytes >= t.end, .data = {}};
-    Bytes piece(bytes);
-    auto n = files_.at(t.handle).read(t.at, piece);
-    if (n < 0) data.error = errno;
-    data.last |= n <= 0 || t.at + static_cast<uint64_t>(n) >= t.end;
-    data.data = View(piece.data(), static_cast<size_t>(std::max<ssize_t>(n, 0)));
-    link_.send(FrameType::file_data, t.id, data, Link::Priority::bulk);
-    return data;
-}
-
-void FileServer::read_served_piece(Transfer& transfer, uint64_t bytes) {
-    transfer.read = ++last_read_;
-    files_.at(transfer.handle).served->read(transfer.at, bytes, [this, number = transfer.read, bytes](View piece, int error) {
-        auto t = std::ranges::find(transfers_, number, &Transfer::read);
-        if (t == transfers_.end() || !session_.is_up()) return;
-        FileData data{.handle = t->handle, .offset = t->at, .last = piece.size() < bytes || t->at + bytes >= t->end, .data = piece};
-        data.error = error;
-        link_.send(FrameType::file_data, t->id, data, Link::Priority::bulk);
-        stats_.file_bytes_fetched += piece.size();
-        t->at += piece.size(), t->read = 0;
-        if (data.last) transfers_.erase(t);
-        send_files();
-    });
-}
-
-bool FileServer::send_files() {
-    auto next = [&] { return std::ranges::find(transfers_, 0, &Transfer::read); };
-    auto more = [&] {
-        return session_.is_up() && next() != transfers_.end() && link_.queued_bytes() < kQueueBytes;
-    };
-    while (more()) {
-        // In turns: what a guest waits for at a page of one file must not wait until all of another has been sent.
-        std::rotate(next(), next() + 1, transfers_.end());
-        auto& t = transfers_.back();
-        auto bytes = std::min<uint64_t>(kPieceBytes, t.end - t.at);
-        if (files_.at(t.handle).served) {
-            read_served_piece(t, bytes);
-            continue;
-        }
-        auto sent = send_piece(t, bytes);
-        stats_.file_bytes_fetched += sent.data.size();
-        t.at += sent.data.size();
-        if (sent.last) transfers_.pop_back();
-    }
-    return more();
 }
 
 // A copy may stand for the file only where nobody can change it unseen: by this descriptor or as another user (F25).

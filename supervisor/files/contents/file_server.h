@@ -1,5 +1,4 @@
-// Sends the node the contents of files that guests map. It owns the handles of those files and the transfers in
-// progress.
+// Owns the handles of the files that guests map, by which the node reads their contents.
 #pragma once
 #include <algorithm>
 #include <functional>
@@ -19,10 +18,6 @@ class NodeSession;
 class ProcessTable;
 class ServedFile;
 
-struct Transfer {
-    uint64_t id, handle, at, end;
-    uint64_t read = 0;  // The number of a file thread's read that is under way.
-};
 struct NamedFile {
     UniqueFd fd;
     std::weak_ptr<UniqueFd> reader;
@@ -51,21 +46,15 @@ public:
     void on_what_is_mapped(uint64_t question, std::string_view maps);
     // Counts a read by the node. Null if the handle is unknown.
     const NamedFile* begin_read(uint64_t handle);
-    void on_file_get(uint64_t id, const FileGet&);
-    void on_file_done(const FileDone&);
-    // True: there is more to send at once.
-    bool send_files();
+    void on_file_done(const FileDone& done) { release_file(done.handle); }
+    static void send_files() {}  // Unused; it goes with its last caller.
     const auto& named_files() const { return files_; }
-    size_t transfer_count() const { return transfers_.size(); }
     // Shared memory takes its names from the same counter as files.
     uint64_t& next_handle() { return next_file_; }
     void release_file(uint64_t handle) { files_.erase(handle); }
-    void drop_files() { transfers_.clear(), files_.clear(); }
+    void drop_files() { files_.clear(); }
 
 private:
-    FileData send_piece(const Transfer&, uint64_t bytes);
-    void read_served_piece(Transfer&, uint64_t bytes);
-
     Link& link_;
     JobStats& stats_;
     KeptFiles& kept_;
@@ -74,8 +63,7 @@ private:
     uint64_t most_files_;
 
     std::unordered_map<uint64_t, NamedFile> files_;  // By handle.
-    std::vector<Transfer> transfers_;
-    uint64_t next_file_ = 1, last_read_ = 0;
+    uint64_t next_file_ = 1;
     FileLookups lookups_;
 };
 

@@ -1,4 +1,5 @@
 #include "supervisor/files/contents/locked_files.h"
+#include "loader/dump/held_files.h"
 #include "loader/dump/original_files.h"
 #include "loader/os/mount_kinds.h"
 
@@ -54,21 +55,17 @@ LockedFiles::LockedFiles(HomePid pid, HomeTid through) : through_(through) {
 }
 
 std::optional<int> LockedFiles::own_number(int file, bool to_write) const {
-    struct stat wanted, its, link;
+    struct stat wanted, link;
     bool is_served = is_path_only(file);                       // its server cannot be asked for its locks
     if (!cached_stat(file, wanted) || (!is_served && !inodes_.contains(wanted.st_ino) && !may_be_locked_at_server(file, wanted)))
         return std::nullopt;
     std::optional<int> found;
-    std::error_code gone;
-    for (auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fd", through_.value), gone)) {
-        auto& path = entry.path().native();
-        if (!cached_stat(path, its) || its.st_ino != wanted.st_ino || its.st_dev != wanted.st_dev) continue;
+    for (auto [id, number] : descriptors_by_file(through_)) {
+        if (id != FileId{wanted.st_dev, wanted.st_ino}) continue;
+        auto path = fmt::format("/proc/{}/fd/{}", through_.value, number);
         if (lstat(path.c_str(), &link) < 0 || !(link.st_mode & S_IRUSR)) continue;     // as it may be used by that number
         bool writable = link.st_mode & S_IWUSR;
         if (to_write && !writable) continue;
-        int number = 0;
-        auto name = entry.path().filename().native();
-        std::from_chars(name.data(), name.data() + name.size(), number);
         if (!found || writable == to_write) found = number;
     }
     return found;

@@ -63,7 +63,6 @@ DelegatedFile::DelegatedFile(UniqueFd copy, const struct stat& file, Wishes wish
     if (geteuid() != 0 && file.st_uid == 0 && is_installed(link_of_descriptor(fd()), file)) return;
     int seals = fcntl(fd(), F_GET_SEALS);
     terms_.writes = (seals < 0 || seals == F_SEAL_SEAL) && has_room();
-    if (terms_.writes) writer_.emplace(file);
     terms_.is_owner = file.st_uid == geteuid() && !terms_.appends;  // The file may be append-only.
 }
 

@@ -5,7 +5,6 @@
 #include "protocol/base/unique_fd.h"
 #include "protocol/delegation/messages.h"
 #include "protocol/syscalls/table.h"
-#include "supervisor/files/cache/late_writer.h"
 
 namespace omx {
 
@@ -40,7 +39,6 @@ private:
     UniqueFd fd_;
     delegation::Terms terms_;
     timespec changed_{};
-    std::optional<LateWriter> writer_;
 };
 
 }  // namespace omx

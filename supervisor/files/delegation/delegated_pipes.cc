@@ -5,6 +5,8 @@
 
 #include <filesystem>
 
+#include "loader/dump/held_files.h"
+#include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
 #include "supervisor/process/open_files/kept_files.h"
 
@@ -13,6 +15,16 @@ namespace omx {
 using namespace delegation;
 
 namespace {
+
+// Whether one of the process's epoll instances watches a file with this inode number.
+bool is_in_epoll(HomePid pid, uint64_t inode) {
+    auto descriptors = descriptors_by_name(HomeTid(pid.value));
+    auto [first, end] = descriptors.equal_range("anon_inode:[eventpoll]");
+    return std::any_of(first, end, [&](auto& each) {
+        return read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid.value, each.second))
+            .contains(fmt::format(" ino:{:x} ", inode));
+    });
+}
 
 size_t unread_bytes(int pipe) {
     int bytes = 0;

@@ -3,8 +3,8 @@
 #include "protocol/base/allowance.h"
 #include "protocol/delegation/messages.h"
 #include "protocol/event/alarm.h"
-#include "supervisor/files/delegation/holder_scan.h"
 #include "supervisor/files/delegation/stream_output.h"
+#include "supervisor/process/open_files/file_holders.h"
 
 namespace omx {
 

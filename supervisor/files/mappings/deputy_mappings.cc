@@ -22,7 +22,6 @@
 #include "supervisor/files/mappings/copy_guard.h"
 #include "supervisor/process/open_files/kept_files.h"
 #include "supervisor/process/tracing/deputy_injector.h"
-#include "supervisor/process/open_files/outsiders.h"
 #include "supervisor/process/tracing/remote_window.h"
 #include "supervisor/links/node/node_session.h"
 

@@ -15,7 +15,7 @@
 #include "supervisor/files/mappings/remap.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/process/open_files/kept_files.h"
-#include "supervisor/process/open_files/outsiders.h"
+#include "supervisor/process/open_files/file_holders.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/tracing/deputy_injector.h"
 

@@ -14,23 +14,55 @@ namespace omx {
 
 using namespace pieces;
 
+namespace {
+
+constexpr size_t kPiecesOfRun = 4;
+
+}  // namespace
+
 void PieceSender::on_frame(View body) {
     if (!codec::for_each<ToHome>(body, [this](const auto& message) { return take(message); }))
         return session_.link_lost({"the node sent a pieces frame that makes no sense"});
+    queue_run();
     send_some();
+}
+
+void PieceSender::on_file_get(uint64_t id, const FileGet& get) {
+    auto done = [this, id, get](int, View data, int error) {
+        const bool is_last = error || data.empty() || data.size() == get.bytes;
+        link_.send(FrameType::file_data, id, FileData{get.handle, get.offset, error, is_last, data},
+                   Link::Priority::bulk);
+        stats_.file_bytes_fetched += data.size();
+        open_gets_--;
+        if (!is_last) on_file_get(id, {get.handle, get.offset + data.size(), get.bytes - data.size()});
+    };
+    open_gets_++;
+    waiting_[{.id = get.handle}].push_back({get.offset, std::min(get.bytes, kPiecesOfRun * pieces::kPieceBytes), done});
 }
 
 void PieceSender::clear() {
     waiting_.clear();
     directory_.reset();
-    unanswered_ = 0;
+    run_.clear();
+    unanswered_ = open_gets_ = 0;
     links_++;
 }
 
 bool PieceSender::take(const GetPiece& get) {
     if (!get.piece.is_valid() || ++unanswered_ > kMaxRequests) return false;
-    waiting_[get.file].push_back(get);
+    const bool continues =
+        !run_.empty() && run_.size() < kPiecesOfRun && run_.back().file == get.file &&
+        get.piece == PieceId{run_.back().piece.content, run_.back().piece.offset + pieces::kPieceBytes};
+    if (!continues) queue_run();
+    run_.push_back(get);
     return true;
+}
+
+void PieceSender::queue_run() {
+    if (run_.empty()) return;
+    const auto run = std::exchange(run_, {});
+    const uint64_t offset = run.front().piece.offset, end = run.back().piece.offset + run.back().piece.bytes();
+    waiting_[run.front().file].push_back({offset, end - offset, std::bind_front(&PieceSender::answer, this, run)});
 }
 
 // Tickets are secrets, so a node with a plain link neither is a source nor hears of one.
@@ -47,43 +79,32 @@ bool PieceSender::take(const SourceOffer& offer) {
 bool PieceSender::send_some() {
     constexpr size_t kQueueBytes = 1 << 20, kRunsAtOnce = 4;
     auto can_send = [this] { return !waiting_.empty() && session_.is_up() && link_.queued_bytes() < kQueueBytes; };
-    for (size_t runs = 0; runs < kRunsAtOnce && can_send(); runs++) read(next_run());
+    for (size_t runs = 0; runs < kRunsAtOnce && can_send(); runs++) read_next();
     return can_send();
 }
 
 // Files take turns, so that a page of one does not wait for all of another.
-PieceSender::Run PieceSender::next_run() {
-    constexpr size_t kMaxPieces = 4;
+void PieceSender::read_next() {
     auto next = waiting_.upper_bound(last_served_);
     if (next == waiting_.end()) next = waiting_.begin();
     last_served_ = next->first;
-    auto& queue = next->second;
-    Run run;
-    for (auto piece = queue.front().piece; !queue.empty() && queue.front().piece == piece && run.size() < kMaxPieces;
-         piece.offset += pieces::kPieceBytes) {
-        run.push_back(queue.front());
-        queue.pop_front();
-    }
-    if (queue.empty()) waiting_.erase(next);
-    return run;
-}
-
-void PieceSender::read(const Run& run) {
-    const auto [is_delegated, id] = run.front().file;
-    const uint64_t offset = run.front().piece.offset;
-    data_.resize(run.back().piece.offset + run.back().piece.bytes() - offset);
+    const auto [is_delegated, id] = last_served_;
+    auto read = std::move(next->second.front());
+    next->second.pop_front();
+    if (next->second.empty()) waiting_.erase(next);
     const auto* mapped = is_delegated ? nullptr : files_.begin_read(id);
     if (mapped && mapped->served) {
-        auto done = [this, run, path = mapped->served->path(), link = links_](View data, int error) {
-            if (link == links_ && session_.is_up()) answer(run, path->get(), data, error);
+        auto finish = [this, done = read.done, path = mapped->served->path(), link = links_](View data, int error) {
+            if (link == links_ && session_.is_up()) done(path->get(), data, error);
         };
-        return mapped->served->read(offset, data_.size(), done);
+        return mapped->served->read(read.offset, read.bytes, finish);
     }
     // The node may have given the file up while this request waited. That ends in EBADF.
     const int file = mapped ? mapped->fd.get() : is_delegated ? delegations_.guarded_file(id) : -1;
-    auto bytes =
-        mapped ? mapped->read(offset, data_) : pread(file, data_.data(), data_.size(), static_cast<off_t>(offset));
-    bytes < 0 ? answer(run, file, {}, errno) : answer(run, file, View(data_).first(static_cast<size_t>(bytes)), 0);
+    data_.resize(read.bytes);
+    auto bytes = mapped ? mapped->read(read.offset, data_)
+                        : pread(file, data_.data(), data_.size(), static_cast<off_t>(read.offset));
+    bytes < 0 ? read.done(file, {}, errno) : read.done(file, View(data_).first(static_cast<size_t>(bytes)), 0);
 }
 
 // A change alters the key before it alters the content, so a key that holds after the read vouches for the data.

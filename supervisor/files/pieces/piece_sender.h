@@ -1,6 +1,6 @@
-// Home's end of the piece cache (docs/internals/piece-cache.md). It reads each piece that the node asks for, and
-// answers with its bytes, or with its digest and the nodes that have it. It owns the requests that wait for room on the
-// link.
+// Reads the ranges of mapped and guarded files that the node asks for. It answers a request for a piece with its bytes,
+// or with its digest and the nodes that have it (docs/internals/piece-cache.md). It owns the reads that wait for room
+// on the link.
 #pragma once
 #include <deque>
 #include <map>
@@ -21,6 +21,9 @@ public:
         : link_(link), stats_(stats), session_(session), files_(files), delegations_(delegations) {}
 
     void on_frame(View body);
+    // Only a node of release 0.4.0 sends this.
+    void on_file_get(uint64_t id, const FileGet&);
+    [[nodiscard]] size_t open_gets() const { return open_gets_; }
     // True: there is more to send at once.
     bool send_some();
     // The link has ended.
@@ -28,10 +31,14 @@ public:
 
 private:
     using Run = std::vector<pieces::GetPiece>;  // Consecutive pieces of one file, which take one read and one frame.
+    struct Read {
+        uint64_t offset = 0, bytes = 0;
+        std::function<void(int file, View data, int error)> done;
+    };
     bool take(const pieces::GetPiece&);
     bool take(const pieces::SourceOffer&);
-    Run next_run();
-    void read(const Run&);
+    void queue_run();
+    void read_next();
     void answer(const Run&, int file, View data, int error);
 
     Link& link_;
@@ -40,9 +47,10 @@ private:
     FileServer& files_;
     DelegationServer& delegations_;
 
-    std::map<pieces::HomeFile, std::deque<pieces::GetPiece>> waiting_;
+    std::map<pieces::HomeFile, std::deque<Read>> waiting_;
     pieces::HomeFile last_served_;
-    size_t unanswered_ = 0;
+    Run run_;  // Of the frame that is being taken.
+    size_t unanswered_ = 0, open_gets_ = 0;
     uint64_t links_ = 0;  // A file thread may finish a read for a former link.
     std::optional<SourceDirectory> directory_;
     Bytes data_, body_;

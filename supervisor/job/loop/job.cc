@@ -101,7 +101,6 @@ Status Job::run() {
         auto idle_since = Spinner::Clock::now();
         deferred_.go_on_emptying();
         family_stores_.publish();
-        more |= file_server_.send_files();
         more |= pieces_.send_some();
         more |= outgoing_.send_pages();
         more |= incoming_.fill_rooms();
@@ -223,7 +222,7 @@ void Job::route(const Frame& f) {
             return dispatch(f, mappings_, &DeputyMappings::on_shared_done);
         case FrameType::file_get: {
             auto m = FileGet::decode(f.body);
-            return m ? file_server_.on_file_get(f.id, *m) : session_.link_lost(m.error());
+            return m ? pieces_.on_file_get(f.id, *m) : session_.link_lost(m.error());
         }
         case FrameType::proc_told: {
             auto m = ProcTold::decode(f.body);
@@ -297,7 +296,7 @@ void Job::check_limits(const Link& link) {
     if (table_.threads().size() > most.deputies && threads_away(table_) > most.deputies)
         session_.too_much("deputies", most.deputies, "processes and threads");
     // Each file that the node has been named may be on its way, beside the pieces that its guests wait for.
-    if (file_server_.transfer_count() > file_server_.named_files().size() + most.files) session_.too_much("files", most.files, "pieces of files at once");
+    if (pieces_.open_gets() > file_server_.named_files().size() + most.files) session_.too_much("files", most.files, "pieces of files at once");
 }
 
 void Job::on_own_signals() {

@@ -3,7 +3,7 @@
 #include <random>
 
 #include "loader/os/process_locks.h"
-#include "supervisor/process/open_files/outsiders.h"
+#include "supervisor/process/open_files/file_holders.h"
 #include "supervisor/process/open_files/shared_files.h"
 #include "supervisor/process/records/process_table.h"
 

@@ -23,18 +23,11 @@ bool asks_for_extents(int fd, uint32_t flags) {
     return stamps == FileSystem::Stamps::stores && ioctl(fd, FS_IOC_FIEMAP, &request) == 0;
 }
 
+// Whether the first store through any mapping that is made from now on changes the ctime.
+bool stamps_new_mappings(int fd) { return asks_for_extents(fd, 0); }
+
 // Such a file hardly has dirty pages, whose write-back we would have to wait for. This only saves time.
 bool is_probably_clean(const struct stat& file) { return age_of_change(file) > std::chrono::minutes(1); }
-
-// False before Linux 6.5, which has no cachestat(2).
-bool has_no_dirty_page(int fd) {
-    constexpr long kCachestat = 451;
-    const std::array<uint64_t, 2> whole_file{};
-    struct {
-        uint64_t cached, dirty, being_written, evicted, recently_evicted;
-    } pages{};
-    return syscall(kCachestat, fd, whole_file.data(), &pages, 0) == 0 && !pages.dirty && !pages.being_written;
-}
 
 }  // namespace
 
@@ -47,13 +40,9 @@ OtherWriters other_writers_of(int fd) {
     return is_proof ? OtherWriters::none : OtherWriters::unknown;
 }
 
-bool stamps_new_mappings(int fd) { return asks_for_extents(fd, 0); }
+bool somebody_has_it_to_write(int fd) { return try_lease(fd, F_RDLCK) == EAGAIN; }
 
 bool make_stores_stamp(int fd) { return asks_for_extents(fd, FIEMAP_FLAG_SYNC); }
-
-bool make_stores_stamp_at_once(int fd, const struct stat& file) {
-    return (is_probably_clean(file) || has_no_dirty_page(fd)) && make_stores_stamp(fd);
-}
 
 bool is_installed(std::string_view path, const struct stat& file) {
     constexpr std::array<std::string_view, 7> kPlaces{"/usr/", "/etc/", "/opt/", "/bin/", "/sbin/", "/lib/", "/lib64/"};

@@ -12,16 +12,12 @@ namespace omx {
 // Others who have the file open or mapped for writing. If `fd` itself can write, readers count too.
 enum class OtherWriters { none, some, unknown };
 OtherWriters other_writers_of(int fd);
-inline bool has_no_other_writer(int fd) { return other_writers_of(fd) == OtherWriters::none; }
-
-// Whether the first store through any mapping that is made from now on changes the ctime.
-bool stamps_new_mappings(int fd);
+// Whether the kernel refuses a read lease because some open file, which may be `fd` itself, can write.
+bool somebody_has_it_to_write(int fd);
 
 // Writes the file's dirty pages back, so that the next store through any mapping changes the ctime. False if the file
 // system does not do that.
 bool make_stores_stamp(int fd);
-// The same, but also false if it would probably have to wait for the disk.
-bool make_stores_stamp_at_once(int fd, const struct stat&);
 
 // Whether the file is a part of the system, which only root can write. Package managers replace such files, and do not
 // store to them through mappings.

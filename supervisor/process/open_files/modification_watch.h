@@ -49,7 +49,7 @@ inline void ModificationWatch::remove(FileId file) {
 
 inline std::vector<ModificationWatch::Event> ModificationWatch::take_events() {
     std::vector<Event> events;
-    inotify_.read_events([&](int watch, uint32_t mask) {
+    inotify_.read_events([&](int watch, uint32_t mask, std::string_view) {
         if (auto known = files_.find(watch); known != files_.end())
             events.push_back({known->second, (mask & IN_MODIFY) != 0});
         if (!(mask & IN_Q_OVERFLOW)) return;

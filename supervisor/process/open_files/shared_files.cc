@@ -14,7 +14,7 @@
 #include "supervisor/base/os/bus_guard.h"
 #include "supervisor/process/open_files/kept_files.h"
 #include "supervisor/process/records/migration_registry.h"
-#include "supervisor/process/open_files/outsiders.h"
+#include "supervisor/process/open_files/file_holders.h"
 #include "supervisor/base/os/silent_read.h"
 
 namespace omx {
@@ -342,20 +342,15 @@ void SharedFiles::watch(File& f) {
 
 // A file without a name can still be opened through /proc.
 void SharedFiles::on_events(Link& link) {
-    alignas(inotify_event) char events[4096];
     std::set<File*> opened;
-    for (ssize_t n; events_.fd() >= 0 && (n = read(events_.fd(), events, sizeof events)) > 0;)
-        for (ssize_t at = 0; at < n;) {
-            inotify_event event;
-            std::memcpy(&event, events + at, sizeof event);
-            at += static_cast<ssize_t>(sizeof event + event.len);
-            has_changes_ = true;
-            for (auto& [handle, f] : files_) {
-                if (f->watch != event.wd && !(event.mask & IN_Q_OVERFLOW)) continue;
-                if (event.mask & IN_OPEN) opened.insert(f.get());
-                if (event.mask & (IN_MODIFY | IN_Q_OVERFLOW)) f->mtime_ns = -1;
-            }
+    events_.read_events([&](int watch, uint32_t mask, std::string_view) {
+        has_changes_ = true;
+        for (auto& [handle, f] : files_) {
+            if (f->watch != watch && !(mask & IN_Q_OVERFLOW)) continue;
+            if (mask & IN_OPEN) opened.insert(f.get());
+            if (mask & (IN_MODIFY | IN_Q_OVERFLOW)) f->mtime_ns = -1;
         }
+    });
     for (auto* f : opened) {
         auto is_user = [&](HomePid pid) { return is_guest_(pid) || f->users.contains(pid); };
         if (auto other = f->over ? "" : find_other_user(f->fd.get(), is_user); !other.empty()) recall(*f, link, other);

@@ -128,7 +128,6 @@ Status grant_all_but(int ruleset, HomePid pid, const Confinement& wanted, Handle
 }
 
 std::shared_ptr<void> find_granted_files(HomePid pid, const Confinement& wanted, std::function<void()> done) {
-    constexpr uint64_t kLandlockWalker = ~uint64_t{0} - 3;  // No device has this number.
     auto is_local = [](const std::string& value) { return is_local_path(with_home(value).value_or("/")); };
     if (wanted.paths.empty() ||
         (!MountView(HomeTid(getpid())).may_reach_servers() && std::ranges::all_of(wanted.paths, is_local)))

@@ -1,9 +1,9 @@
 #include "supervisor/programs/wide/outside_servers.h"
 
 #include <algorithm>
-#include <filesystem>
 #include <sstream>
 
+#include "loader/dump/held_files.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
@@ -14,23 +14,15 @@
 namespace omx {
 namespace {
 
-std::string target_of(const std::filesystem::path& link) {
-    std::error_code ignored;
-    return std::filesystem::read_symlink(link, ignored);
-}
-
 std::vector<std::string> unix_socket_paths_of(HomePid pid) {
     constexpr int kInodeColumn = 7;
-    std::vector<std::string> open, paths;
-    std::error_code error;
-    for (std::filesystem::directory_iterator each(fmt::format("/proc/{}/fd", pid.value), error), end;
-         !error && each != end; each.increment(error))
-        open.push_back(target_of(each->path()));
+    const auto open = descriptors_by_name(HomeTid(pid.value));
+    std::vector<std::string> paths;
     for (const auto& line : records_of(pid, "net/unix", '\n')) {
         std::istringstream row(line);
         std::string inode, path;
         for (int column = 0; column < kInodeColumn; column++) row >> inode;
-        if (std::getline(row >> std::ws, path) && std::ranges::count(open, fmt::format("socket:[{}]", inode)))
+        if (std::getline(row >> std::ws, path) && open.contains(fmt::format("socket:[{}]", inode)))
             paths.push_back(path);
     }
     return paths;
@@ -57,8 +49,7 @@ std::string path_of_tmux_socket(HomePid client, const TmuxSocket& given) {
     if (!directory.starts_with('/')) directory = "/tmp";
     // tmux resolves links, too.
     MountView mounts;
-    if (auto found = find_local_file(directory, mounts))
-        directory = target_of(fmt::format("/proc/self/fd/{}", found.get()));
+    if (auto found = find_local_file(directory, mounts)) directory = link_of_descriptor(found.get());
     return fmt::format("{}/tmux-{}/{}", directory, getuid(), given.name.empty() ? "default" : given.name);
 }
 

@@ -6,7 +6,7 @@
 
 #include "loader/dump/held_files.h"
 #include "loader/os/cpu_usage.h"
-#include "loader/os/mount_kinds.h"
+#include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
 #include "loader/procfs/mapped_file_id.h"
 
@@ -22,12 +22,13 @@ OutsideHolders::OutsideHolders(const std::vector<SavedProcess>& members) {
     HomePid ancestor(members.front().home_pid);
     while (ancestor.value && ancestors_.insert(ancestor).second)
         ancestor = HomePid(static_cast<pid_t>(TaskStatus(ancestor).number("PPid").value_or(0)));
-    for (auto pid : all_processes()) {
-        if (inside.contains(pid.value) || TaskStatus(pid).name().starts_with("omxsup")) continue;
+    search_holders([&](HomePid pid) {
+        if (inside.contains(pid.value) || TaskStatus(pid).name().starts_with("omxsup")) return false;
         processes_.push_back(pid);
         for (const auto& [link, number] : descriptors_unless_locked(HomeTid(pid.value)))
             descriptors_.emplace(link, std::pair(pid, number));
-    }
+        return false;
+    });
 }
 
 std::optional<HomePid> OutsideHolders::holder_of(const std::string& link, uint64_t inode) const {
@@ -46,14 +47,11 @@ std::optional<HomePid> OutsideHolders::sharer_of(const std::string& link, int fd
     return std::nullopt;
 }
 
-// The mode of a descriptor's link shows how it is open.
 Writers OutsideHolders::writers_of(const std::string& path) const {
     auto writers = Writers::none;
     for (auto [each, end] = descriptors_.equal_range(path); each != end; ++each) {
         auto [pid, number] = each->second;
-        struct stat link{};
-        if (lstat(fmt::format("/proc/{}/fd/{}", pid.value, number).c_str(), &link) < 0 || !(link.st_mode & S_IWUSR))
-            continue;
+        if (!is_open_for_writing(HomeTid(pid.value), number)) continue;
         bool is_bystander =
             ancestors_.contains(pid) || read_proc_file(fmt::format("/proc/{}/io", pid.value)).contains("\nwchar: 0\n");
         writers = std::max(writers, is_bystander ? Writers::bystanders : Writers::others);

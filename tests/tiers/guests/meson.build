@@ -73,7 +73,7 @@ groups = {}
 some_guests = ['bad_pointers', 'buffers_at_guard_pages', 'exec_keeps', 'files', 'forks',
   'goes_on_without_its_main_thread', 'mapped_files', 'maps_a_library_file', 'pipes', 'signal_handlers', 'threads']
 foreach way : ['epoll', 'lazy', 'without-procmap-query', 'without-sync-wake-up', 'without-waitid', 'without-cache',
-  'without-userfaultfd', 'without-big-pages', 'without-lent-memory']
+  'without-userfaultfd', 'without-lent-memory']
   groups += {'guests ' + way: [some_guests, way, way, []]}
 endforeach
 
