@@ -149,11 +149,10 @@ void GuestStops::on_process_end(Process& p, int status, const rusage& usage) {
                                  duration_cast<microseconds>(steady_clock::now() - p.since).count()),
                              .in_all = {own.user_us, own.system_us, childrens.user_us, childrens.system_us}});
     auto threads = p.threads;
-    auto listener = p.listener;
     source_.stays_behind(p);
     guests_.remove_process(pid);
-    // We hold the last two references but for the loop's: no guest of that stub is left.
-    if (listener && listener.use_count() == 2) loop_.unwatch_readable(listener->fd());
+    auto shares_listener = [&](const auto& each) { return each.second->listener == p.listener; };
+    if (p.listener && std::ranges::none_of(guests_.processes(), shares_listener)) loop_.unwatch_readable(p.listener->fd());
     for (pid_t tid : threads) clones_.clone_lost_thread(HomeTid(tid));
     source_.bring_who_is_alone();
     restorer_.start_waiting_stubs();

@@ -39,6 +39,7 @@ Status Worker::run() {
     OMX_TRY(fast_path_.prepare());
     on_link();                                       // what came together with the hello makes nothing readable
     while (!session_.is_over()) {
+        guests_.retired().free();
         source_.send_pages();
         bool waits_for_home = forwarder_.awaits_replies();
         auto frames = link_.counters().frames_in;
@@ -64,11 +65,17 @@ Status Worker::run() {
 
 // ---- frames ----
 
+void Worker::on_reconnected() {
+    loop_.watch_readable(link_.fd(), [this] { on_link(); });
+    absent_home_.on_return(clocks_.now());
+}
+
 void Worker::on_link() {
-    if (session_.is_broken()) return;
+    if (grace_.is_running()) return;
     do {
+        guests_.retired().free();
         auto frame = link_.receive();
-        if (!frame) return session_.link_broke(frame.error());
+        if (!frame) return grace_.link_broke(frame.error());
         if (!*frame) return;
         on_frame(**frame);
     } while (!session_.is_over() && link_.has_buffered_frame());
@@ -198,7 +205,10 @@ void Worker::on_side_door() {
     auto taken = take_socket(setup_.side_door.get());
     if (taken.gone) loop_.unwatch_readable(setup_.side_door.get());      // the daemon has ended
     if (!taken.gone && taken.as == Joins::peer_out) return peers_.on_dialed(std::move(taken.socket), taken.number);
-    if (!taken.gone && taken.as == Joins::no_more) return session_.say_ending(taken.number);
+    if (!taken.gone && taken.as == Joins::no_more) {
+        if (taken.number != kNodeExpels) grace_.on_shutdown();
+        return session_.say_ending(taken.number);
+    }
     if (!taken.gone && taken.as == Joins::memory_verdict) {
         auto verdict = MemoryVerdict::unpacked(taken.number);
         // Snapshots and bases go first. The verdict is repeated if that is not enough.
@@ -206,7 +216,7 @@ void Worker::on_side_door() {
     }
     if (!taken.socket) return;
     switch (taken.as) {
-        case Joins::link: return session_.go_on_over(std::move(taken.socket), taken.number);
+        case Joins::link: return grace_.go_on_over(std::move(taken.socket), taken.number);
         case Joins::peer_in: return peers_.on_incoming(std::move(taken.socket), taken.number);
         case Joins::other: case Joins::peer_out: case Joins::no_more: case Joins::memory_verdict: return;
     }

@@ -25,8 +25,7 @@
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/guest_stops.h"
 #include "remote/lifecycle/restorer.h"
-#include "remote/links/home/absent_home.h"
-#include "remote/links/home/home_session.h"
+#include "remote/links/home/grace_period.h"
 #include "remote/links/home/one_way_calls.h"
 #include "remote/links/peers/peer_links.h"
 #include "remote/migration/migration_destination.h"
@@ -46,6 +45,7 @@ public:
 
 private:
     void on_link();
+    void on_reconnected();
     void on_frame(const Frame&);
     void on_cache(View body);
     void on_route(View body);
@@ -78,14 +78,12 @@ private:
         {.has_to_clone = std::bind_front(&CloneQueue::has_to_clone, &clones_),
          .lose = std::bind_front(&SyscallForwarder::lose, &forwarder_),
          .rest = std::bind_front(&MigrationSource::rest, &source_)}};
-    HomeSession session_{setup_, loop_, link_,
-        {.on_link = std::bind_front(&Worker::on_link, this),
-         .on_silence = std::bind_front(&AbsentHome::on_silence, &absent_home_),
-         .on_return = [this] { absent_home_.on_return(clocks_.now()); }}};
+    HomeSession session_{loop_, link_};
     AbsentHome absent_home_{loop_, std::chrono::seconds(setup_.patience_s),
         {.suspend = std::bind_front(&GuestLimits::suspend_for_home, &limits_),
          .ask_clock = [this] { link_.send(FrameType::clock_ask, 0, ClockAsk{clocks_.now(), 0}); },
          .expel = [this] { session_.say_ending(kNodeExpels); }}};
+    GracePeriod grace_{setup_, loop_, link_, session_, absent_home_, std::bind_front(&Worker::on_reconnected, this)};
     OneWayCalls one_way_{loop_, link_, guests_, contents_,
         {.tell_shared = std::bind_front(&GuestMappings::tell_shared, &mappings_)}};
     Timekeeper timekeeper_{loop_, link_, guests_, clocks_, injector_,

@@ -44,8 +44,7 @@ struct Services : LinkPair {
                         spinner,
                         table,
                         report,
-                        {.end_job = [this](auto&, auto& last_words) { session.go_down(last_words); },
-                         .hear_link = [] { return false; }}};
+                        {.hear_link = [] { return false; }}};
     OldCopies old_copies{link, session};
     FileServer files{link, stats, kept, table, session, JobLimits().files};
     SharedFiles shared{[](HomePid) { return true; }};

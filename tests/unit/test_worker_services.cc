@@ -2,7 +2,7 @@
 #include <doctest/doctest.h>
 #include <sys/syscall.h>
 
-#include "remote/links/home/home_session.h"
+#include "remote/links/home/grace_period.h"
 #include "remote/links/home/one_way_calls.h"
 #include "remote/process/records/worker_setup.h"
 #include "tests/unit/link_pair.h"
@@ -17,7 +17,9 @@ struct WorkerServices : LinkPair {
     Guests guests;
     Contents contents{link, std::nullopt};
     int shared_told = 0;
-    HomeSession session{setup, *loop, link, {.on_link = [] {}}};
+    HomeSession session{*loop, link};
+    AbsentHome absent_home{*loop, 1s, {}};
+    GracePeriod grace{setup, *loop, link, session, absent_home, [] {}};
     OneWayCalls one_way{*loop, link, guests, contents, {.tell_shared = [this](uint32_t) { shared_told++; }}};
 
     // A turn of the loop may end early without running a handler, because its wait can be interrupted.
@@ -38,14 +40,14 @@ struct WorkerServices : LinkPair {
 }  // namespace
 
 TEST_CASE_FIXTURE(WorkerServices, "without a grace period a closed link is the normal end of a job") {
-    session.link_broke({"closed", ECONNRESET});
+    grace.link_broke({"closed", ECONNRESET});
     CHECK(session.is_over());
     CHECK(session.outcome().has_value());
 }
 
 TEST_CASE_FIXTURE(WorkerServices, "a protocol error ends the home session at once, and the first error counts") {
     setup.grace = 1h;
-    session.link_broke({"nonsense", EPROTO});
+    grace.link_broke({"nonsense", EPROTO});
     session.link_ended({"later", ECONNRESET});
     CHECK(session.is_over());
     CHECK(session.outcome().error().what == "nonsense");
@@ -53,8 +55,8 @@ TEST_CASE_FIXTURE(WorkerServices, "a protocol error ends the home session at onc
 
 TEST_CASE_FIXTURE(WorkerServices, "a broken link ends the job after the grace period") {
     setup.grace = 1ms;
-    session.link_broke({"reset", ECONNRESET});
-    CHECK(session.is_broken());
+    grace.link_broke({"reset", ECONNRESET});
+    CHECK(grace.is_running());
     CHECK_FALSE(session.is_over());
     run_until([&] { return session.is_over(); });
 }

@@ -56,19 +56,22 @@ void Guests::remove_thread(HomeTid tid) {
     auto t = thread(tid);
     if (!t) return;
     t->process->threads.erase(tid.value);
-    threads_.erase(tid);
+    t->exiting = true;
+    retired_.add(std::move(threads_.extract(tid).mapped()));
 }
 
 void Guests::remove_process(HomePid pid) {
     auto p = process(pid);
     if (!p) return;
-    for (pid_t tid : p->threads) threads_.erase(HomeTid(tid));
-    processes_.erase(pid);
+    for (pid_t tid : std::set(p->threads)) remove_thread(HomeTid(tid));
+    // Others count the users of these.
+    p->descriptors = std::make_shared<DescriptorTable>();
+    p->container = {};
+    retired_.add(std::move(processes_.extract(pid).mapped()));
 }
 
 GuestThread& Guests::only_leader_left(GuestProcess& p) {
-    for (pid_t tid : p.threads) threads_.erase(HomeTid(tid));
-    p.threads.clear();
+    for (pid_t tid : std::set(p.threads)) remove_thread(HomeTid(tid));
     return add_thread(p, HomeTid(p.pid.value));
 }
 

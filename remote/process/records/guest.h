@@ -6,6 +6,7 @@
 #include "loader/image/image.h"
 #include "loader/vdso/leave_vdsos.h"
 #include "loader/dump/proc_view.h"
+#include "protocol/base/retired_records.h"
 #include "protocol/metadata/messages.h"
 #include "protocol/syscalls/marshal.h"
 #include "remote/process/state/forwarded_call.h"
@@ -241,12 +242,14 @@ public:
     std::optional<CpuClock> clock_meant_by(const GuestThread&, int32_t clock) const;
     // The one that other guests of that container are in, if any.
     std::shared_ptr<PidNamespace> pid_namespace_for(InnerPid) const;
+    // A removed record can no longer be found, but stays valid until the event loop's turn is over.
     void remove_thread(HomeTid);
     void remove_process(HomePid);                 // and all its threads
     // After an exec, whichever thread called it: it has the leader's number now, and nobody else is left.
     GuestThread& only_leader_left(GuestProcess&);
     // How many threads of it may still run code of their own.
     size_t living(const GuestProcess&) const;
+    RetiredRecords& retired() { return retired_; }
     Moments& moments() { return moments_; }
     LateChanges& late_changes() { return late_changes_; }
     // Whether the process cannot know of anything that is newer than the snapshot.
@@ -261,6 +264,7 @@ public:
 private:
     std::unordered_map<HomePid, std::unique_ptr<GuestProcess>> processes_;
     std::unordered_map<HomeTid, std::unique_ptr<GuestThread>> threads_;
+    RetiredRecords retired_;
     Moments moments_;
     LateChanges late_changes_;
 };

@@ -110,16 +110,11 @@ void LateWrites::on_end(DeputyProcess& p, bool has_succeeded) {
 }
 
 void LateWrites::go_on() {
-    std::vector<HomeTid> waiting;
     for (const auto& [tid, t] : table_.threads())
-        if (t->call.queued()) waiting.push_back(tid);
-    for (auto tid : waiting) {
-        auto* t = table_.thread(tid);
-        if (t && t->call.is_idle() && !t->process->undo && !t->process->homecoming) hooks_.run_waiting(*t);
-    }
+        if (t->call.queued() && !t->process->homecoming) t->process->state.ask(Next::start_queued_call, tid);
     for (const auto& [pid, frame] : std::exchange(deferred_, {}))
         if (const auto* p = table_.process(pid); p && !p->state.is_guest_gone())
-            hooks_.on_frame({frame.first, 0, frame.second});
+            on_frame_({frame.first, 0, frame.second});
 }
 
 void LateWrites::join(MigrationRegistry& registry) {

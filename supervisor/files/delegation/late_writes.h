@@ -16,14 +16,11 @@ class ProcessTable;
 class LateWrites {
 public:
     using Thread = DeputyThread;
-    struct Hooks {
-        std::function<void(Thread&)> run_waiting;
-        std::function<void(const Frame&)> on_frame;
-    };
-    LateWrites(Loop& loop, ProcessTable& table, JobReport& report, Hooks hooks)
+    // `on_frame` gets the frames that were deferred.
+    LateWrites(Loop& loop, ProcessTable& table, JobReport& report, std::function<void(const Frame&)> on_frame)
         : table_(table),
           report_(report),
-          hooks_(std::move(hooks)),
+          on_frame_(std::move(on_frame)),
           output_(loop, [this] { go_on(); }),
           check_(loop, [this] { go_on(); }) {}
 
@@ -57,7 +54,7 @@ private:
 
     ProcessTable& table_;
     JobReport& report_;
-    Hooks hooks_;
+    std::function<void(const Frame&)> on_frame_;
 
     StreamOutput output_;
     Alarm check_;  // Notices that a process whose frame is deferred has been killed.

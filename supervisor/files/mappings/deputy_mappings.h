@@ -24,7 +24,6 @@ public:
             answer_without_deputy;
         std::function<void(Thread&)> collect;
         std::function<void(Thread&, const ReplyHead&, View attachment, std::string_view where)> reply;
-        std::function<void(Thread&)> run_waiting;
     };
 
     DeputyMappings(const JobSetup& setup, Loop& loop, Link& link, SharedFiles& shared, KeptFiles& kept,
@@ -53,7 +52,7 @@ public:
     void on_shared(const SharedFrame&);
     void on_shared_done(const SharedDone&);
     void sync_shared(Thread&, const CallHead&, const CallOrigin&);
-    // False if the process has ended meanwhile. Its record may be gone then.
+    // False if the process has ended meanwhile.
     bool remap_closed_files(Process&);
     std::string why_not_exclusive(const Process&, int file) const;
     Status send_arrival(Process&, View image);

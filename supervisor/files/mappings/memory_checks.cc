@@ -41,7 +41,7 @@ void DeputyMappings::start_memory_check(Thread& t, const CallHead& head, const C
 void DeputyMappings::finish_memory_check(Thread& t, ReplyHead head) {
     if (head.result > 0 || head.result == -EFAULT) head.result = 0;
     reply(t, head);
-    hooks_.run_waiting(t);
+    t.process->state.ask(Next::start_queued_call, t.tid);
 }
 
 }  // namespace omx

@@ -320,7 +320,7 @@ void HomeProcfs::read_proc(Thread& t, std::optional<std::string_view> node) {
 // The reader's guest has died. A checkpoint may keep this reply, which therefore must not describe what is left of it.
 void HomeProcfs::restart_proc_call(Thread& t) {
     hooks_.reply(t, {-EINTR, abi::kErestartNoIntr}, {}, "supervisor");
-    hooks_.run_waiting(t);
+    t.process->state.ask(Next::start_queued_call, t.tid);
 }
 
 void HomeProcfs::finish_proc_call(Thread& t, int64_t result) {
@@ -328,7 +328,7 @@ void HomeProcfs::finish_proc_call(Thread& t, int64_t result) {
     if (result > 0 && !proc.offset) lseek(proc.file.get(), result, SEEK_CUR);
     stats_.run_by_supervisor++;
     hooks_.reply(t, {result, 0}, {}, "supervisor");
-    hooks_.run_waiting(t);
+    t.process->state.ask(Next::start_queued_call, t.tid);
 }
 
 void HomeProcfs::join(MigrationRegistry& registry) {

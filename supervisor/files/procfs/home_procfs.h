@@ -23,7 +23,6 @@ public:
     using Process = DeputyProcess;
     struct Hooks {
         std::function<void(Thread&, const ReplyHead&, View attachment, std::string_view where)> reply;
-        std::function<void(Thread&)> run_waiting;
         // As ProcQueries::ask, for a process that another supervisor has.
         std::function<bool(const ProcPath&, std::function<void(std::optional<std::string>)>)> ask_elsewhere;
         std::function<bool(HomeTid)> is_elsewhere;  // In the job, but not traced by this supervisor.

@@ -118,13 +118,6 @@ void SyscallServer::answer_not_begun(const Thread& t, const CallHead& head, cons
                           View(&kMayBeShorter, to_stream ? 1 : 0));
 }
 
-// The guest makes it again after a checkpoint. A signal that comes in between finds it begun, as in a migration.
-void SyscallServer::postpone(const CallHead& head, const CallOrigin& from, View body) {
-    auto t = table_.thread(head.tid);
-    if (t && head.nr != SYS_futex && misses_signals(head)) return answer_not_begun(*t, head, from, body, false);
-    answer_without_deputy(head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
-}
-
 // The same of a call that is here and waits for its deputy, which has just been seen to get the signal.
 void SyscallServer::interrupt_waiting(Thread& t) {
     if (!t.call.queued()) return;

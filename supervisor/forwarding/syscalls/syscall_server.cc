@@ -1,16 +1,10 @@
 // A guest's call at home: checked against table and policy, laid out in the deputy's slot, posted, collected, answered.
-#include "supervisor/base/options/reasons.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"
 
 #include <fcntl.h>
-#include <linux/close_range.h>
 #include <linux/futex.h>
-#include <linux/magic.h>
-#include <linux/nsfs.h>
-#include <sys/ioctl.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
-#include <sys/vfs.h>
 
 #include <algorithm>
 #include <atomic>
@@ -41,82 +35,17 @@
 #include "supervisor/process/blocked_calls/guarded_rest.h"
 #include "supervisor/process/blocked_calls/socket_waits.h"
 #include "supervisor/process/open_files/descriptors.h"
-#include "supervisor/process/parasite/full_table.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
-#include "supervisor/programs/policy/confinement.h"
 
 namespace omx {
 
 using namespace std::chrono;
 
 namespace {
-// No process has this pid. libomxsup asks for its session, since a guest sees no tracer (docs/reference/library.md).
-constexpr pid_t kAsksForSupervisor = -0x4f4d58;
-
-// After these the supervisor may no longer take its own right to act for the process's.
-bool changes_identity(uint32_t nr, const CallArgs& args) {
-    switch (nr) {
-        case SYS_setrlimit: return args[0] == RLIMIT_FSIZE;
-        case SYS_prlimit64: return args[1] == RLIMIT_FSIZE && args[2] != 0;
-        case SYS_unshare: return args[0] & kNamespacesOfHome;
-        default: return changed_by(nr) == Changes::rights;
-    }
-}
-
-// The caches and delegations know one descriptor table and one working directory for each process.
-bool sets_thread_apart(const DeputyThread& t, const CallHead& head) {
-    auto is_other = [&](auto& each) { return each.first != t.tid && !each.second->call.has_ended() && !each.second->exit_expected; };
-    bool unshares = head.nr == SYS_unshare ? head.args[0] & (CLONE_FS | CLONE_FILES | CLONE_NEWNS) : head.args[2] & CLOSE_RANGE_UNSHARE;
-    return unshares && std::ranges::any_of(t.process->threads, is_other);
-}
-
-bool counts_kept_pages(uint64_t resource) { return resource == RLIMIT_AS || resource == RLIMIT_DATA; }
-
-bool limits_own_addresses(const DeputyThread& t, const CallHead& head) {
-    if (head.nr != SYS_prlimit64) return head.nr == SYS_setrlimit && counts_kept_pages(head.args[0]);
-    auto target = static_cast<pid_t>(head.args[0]);
-    return counts_kept_pages(head.args[1]) && head.args[2] != 0 && (!target || t.process->threads.contains(t.process->ids.find(target)));
-}
-
-// Another process may have set the limit, of which the kernel gives no notice.
-bool meets_address_limit(const DeputyThread& t, const CallHead& head, const CallOrigin& from, const SyscallServer::Hooks& hooks) {
-    auto& p = *t.process;
-    if (limits_own_addresses(t, head)) return true;
-    return !from.ours() && !p.homecoming && !p.coming_ahead && hooks.keeps_pages_under_limit(p.pid);
-}
-
-// What the deputy has left of the program's memory would count against the limit, and a migration may be using it.
-// Only the main thread unmaps it. Others do not wait, because that one may be in a call without end.
-bool must_wait_for_limit(DeputyThread& t, const SyscallServer::Hooks& hooks) {
-    auto& p = *t.process;
-    if (p.homecoming || p.coming_ahead) return true;
-    if (t.tid.value != p.pid.value) return false;
-    hooks.before_address_limit(p);
-    if (!p.emptying.empty()) p.state.ask(Next::watch_errands);
-    return !p.emptying.empty();
-}
-
 // Calls that make a signal or a ptrace stop of the very thread: the supervisor must be in its loop to see it.
 bool stops_its_caller(uint32_t nr) {
     return changed_by(nr) == Changes::signals || nr == SYS_execve || nr == SYS_execveat;
-}
-
-// What its guest has done already is made ahead of it, in one hand-over to the deputy. For others it is made first.
-bool takes_told_along(const DeputyThread& t, uint32_t nr) {
-    constexpr size_t kFew = 8;
-    if (t.process->threads.size() > 1) return false;               // see see_to_told
-    if (t.told.may_wait() || std::ranges::any_of(t.told.waiting, may_be_refused)) return false;
-    switch (nr) {
-        case SYS_openat: case SYS_access: case SYS_newfstatat: case SYS_readlink: case SYS_faccessat2: case SYS_pipe: case SYS_pipe2:
-        case SYS_close: case SYS_dup2: case SYS_wait4: case SYS_unlink: case SYS_getcwd: case SYS_statx: return t.told.waiting.size() <= kFew;
-        default: return false;
-    }
-}
-
-bool is_behind_slow_calls(const DeputyThread& t, uint32_t nr) {
-    auto slow = nr == SYS_exit ? nullptr : thread_at_slow_calls(*t.process);
-    return slow && slow != &t;
 }
 
 // Its deputy reports by a stop then, so that the migration gets the result before anything else can use the thread.
@@ -130,10 +59,6 @@ bool has_slow_work(const DeputyThread& t) {
 bool writes(uint32_t nr) {
     return nr == SYS_write || nr == SYS_writev || nr == SYS_pwrite64 || nr == SYS_pwritev;
 }
-
-// Machines' clocks drift apart by some 50 µs a second at most; asking costs three small frames.
-using Clock = Spinner::Clock;
-constexpr std::chrono::seconds kClocksToldEvery{1};
 
 // True while a deputy of it is at any call.
 bool calling(const DeputyProcess& p) {
@@ -153,150 +78,28 @@ bool waited_last_time(const DeputyThread& t, const CallHead& head) {
 }
 }  // namespace
 
-static bool leads_to_own_numbers(const DeputyThread&, const CallHead&);
-
-void SyscallServer::on_call(const CallOrigin& from, View body) {
-    auto head = peek_call(body);
-    if (!head) return session_.link_lost(head.error());
-    if (told_by_ != HomeTid() && head->tid != told_by_) see_to_told();
-    auto t = table_.thread(head->tid);
-    if (!t || t->call.has_ended() || t->process->state.is_exiting()) return;  // crossed its end on the way
-    if (t->process->state.has_outdated_guest()) return;
-    if (from.ours() && guard_.defers_one_way_call(*t, *head, body)) return;
-    if (from.ours() && head->nr != SYS_exit) return on_told(*t, *head, body);
-    if (t->interrupted && signals_.is_ended_by_signals(*t, *head, from)) return;
-    if (is_made_already(*t, *head, from, body)) return;
-    // The call and a signal have crossed: nothing would interrupt it any more. It begins anew, behind the handler; but a wait
-    // is over then, or an alarm that rings as it begins would be lost.
-    // Likewise if it would block the signal, which then would be pending where nobody at home sees it.
-    if (t->process->signals_on_their_way && misses_signals(*head) &&
-        sink_of_long_write(*t, head->nr, head->args, body.size()) != Sink::file)
-        return answer_not_begun(*t, *head, from, body);
-    bool two_halves = t->process->stopped && has_two_halves(head->nr, head->args);
-    if (two_halves && head->nr == SYS_clone)                   // see finishes_its_call
-        return answer_without_deputy(*head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
-    failures_.queue_placeholders(*t);
-    if (!takes_told_along(*t, head->nr)) see_to_told(*t);
-    switch (t->call.admission(head->nr, t->process->undo || late_writes_.holds_up(*t, body) || is_behind_slow_calls(*t, head->nr))) {
-        case DeputyCall::Admission::start:
-            start_call(*t, from, body);
-            if (two_halves && t->call.is_posted()) interrupt(*t);
-            return;
-        case DeputyCall::Admission::retry:
-            return answer_without_deputy(*head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
-        case DeputyCall::Admission::conflict:
-            return session_.link_lost({fmt::format("thread {} made two calls at once", head->tid.value)});
-        case DeputyCall::Admission::queue:
-            if (may_keep(body.size())) t->call.queue(from, body);
-    }
-    if (head->nr == SYS_exit && !t->told.may_wait()) see_it_end(head->tid);               // only something of ours is in its way
+bool is_behind_slow_calls(const DeputyThread& t, uint32_t nr) {
+    auto slow = nr == SYS_exit ? nullptr : thread_at_slow_calls(*t.process);
+    return slow && slow != &t;
 }
 
-bool SyscallServer::may_keep(size_t bytes) {
-    for (auto& [tid, t] : table_.threads())
-        if (auto queued = t->call.queued()) bytes += queued->body.size();
-    if (bytes <= setup_.limits.queue_bytes) return true;
-    session_.too_much("queue-bytes", setup_.limits.queue_bytes, "bytes of calls that can't be begun yet");
-    return false;
-}
-
-void SyscallServer::start_call(Thread& t, const CallOrigin& from, View body) {
-    auto head = peek_call(body);
-    session_.tell_clocks_every(kClocksToldEvery);
-    t.process->calls++;
-    auto& count = stats_.calls[head->nr];
-    bool told = from.ours();
-    (told ? count.told : stats_.round_trips)++;
-    if (!told) stats_.link_times.note_exchange(t.process->pid, monotonic_seconds());
-    count.count++, count.forwarded += !told, count.bytes_out += body.size() + sizeof(FrameHeader);
-    auto placement = place_of(head->nr, head->args);
-    switch (placement.place) {
-        case Place::forward:
-        case Place::tell:
-        case Place::cached:
-        case Place::both:
-        case Place::life:
-        case Place::memory_of:
-            break;
-        default:
-            return refuse_call(t, *head, placement.why);
-    }
-    if (is_denied(t.process->steering, head->nr, head->args)) return answer_without_deputy(*head, from, {.result = -EACCES});
-    if (int error = late_writes_.error_before(t, *head)) return answer_without_deputy(*head, from, {.result = -error});
-    if (auto result = failures_.result_of(*t.process, *head)) return answer_without_deputy(*head, from, {.result = *result});
-    if (meets_address_limit(t, *head, from, hooks_) && must_wait_for_limit(t, hooks_)) return postpone(*head, from, body);
-    auto verdict = guard_.admit(t, *head, body);
-    if (verdict.kind == CallGuard::Verdict::Kind::not_yet) return postpone(*head, from, body);
-    if (verdict.kind == CallGuard::Verdict::Kind::done)
-        return answer_without_deputy(*head, from, {.result = verdict.result, .may_tell = may_go_on_telling(*t.process)});
-    if (locks_memory(head->nr, head->args)) return mappings_.say_what_it_may_lock(t, *head, from);
-    switch (head->nr) {
-        case SYS_clone:
-            if (auto can = head->args[0] & CLONE_THREAD ? Status() : may_have_descriptor(t.process->pid); !can)
-                return send_caller_home(t, *head, from, can.error().what);
-            return start_clone(t, *head, from);
-        case SYS_exit:
-            return start_thread_exit(t, *head, from);
-        case SYS_mmap:
-            return mappings_.start_mmap(t, *head, from);
-        case SYS_futex:
-            return mappings_.start_remote_access(t, *head, from);
-        case SYS_msync:
-            return mappings_.sync_shared(t, *head, from);
-        case SYS_getsid:
-            if (static_cast<pid_t>(head->args[0]) == kAsksForSupervisor) return answer_without_deputy(*head, from, {.result = getpid()});
-            break;
-        case SYS_unshare:
-        case SYS_close_range:
-            if (sets_thread_apart(t, *head)) return send_caller_home(t, *head, from, kThreadHasOwnTables);
-            break;
-        case SYS_setns:
-            if (leads_to_own_numbers(t, *head)) return send_caller_home(t, *head, from, kOwnNumbers);
-            break;
-        case SYS_process_vm_readv:
-        case SYS_process_vm_writev:
-        case SYS_get_robust_list:
-            return mappings_.start_memory_check(t, *head, from);
-        case SYS_fork:
-        case SYS_vfork:
-        case SYS_clone3:
-        case SYS_exit_group:
-        case SYS_process_madvise:
-        case SYS_mbind:
-        case SYS_set_mempolicy_home_node:
-        case SYS_move_pages:
-        case SYS_migrate_pages:
-            return refuse_call(t, *head, "the node must not send it");
-        default:
-            break;
-    }
-    // Who is spawned says once more who it is (posix_spawn's setresuid): mostly nothing has changed.
-    if (changes_identity(head->nr, head->args)) {
-        metadata_.before_identity_change(*t.process);
-        bool can_be_seen = t.process->threads.size() == 1 && head->nr != SYS_landlock_restrict_self;
-        t.process->identity_unsure = !std::exchange(t.process->identity_changed, true) && can_be_seen;
-    }
-    if (changes_view_of_names(head->nr)) t.process->names_from.reset();
-    bool may_run_here = verdict.kind != CallGuard::Verdict::Kind::run_in_deputy;
-    if (!run_by_supervisor(t, *head, from, body, may_run_here)) start_plain_call(t, *head, from, body);
-}
-
-// Runs the call right here if that is provably the same. False: nothing has happened, the deputy must run it.
-bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const CallOrigin& from, View body, bool is_allowed) {
+// Runs the call right here if that is provably the same.
+CallVerdict SyscallServer::run_in_supervisor(IncomingCall& incoming) {
+    auto& [t, head, from, body, needs_deputy] = incoming;
     auto& p = *t.process;
-    if (!may_run_directly(head.nr, head.args)) return false;
+    if (!may_run_directly(head.nr, head.args)) return verdict::Pass{};
     bool remembered = !p.shares_descriptors;
-    bool allowed = is_allowed && !answering_ && direct_ && remembered && !p.identity_changed && !p.stopped && !job_may_have_file_server();
+    bool allowed = !needs_deputy && !answering_ && direct_ && remembered && !p.identity_changed && !p.stopped && !job_may_have_file_server();
     auto number = static_cast<int>(head.args[0]);
     bool is_known = remembered && descriptors_.kind(p.pid, number);
     auto kind = descriptors_.kind(p.pid, number).value_or(DescriptorKind::other);
-    if (is_known && kind != DescriptorKind::proc && (!allowed || kind == DescriptorKind::other)) return false;
+    if (is_known && kind != DescriptorKind::proc && (!allowed || kind == DescriptorKind::other)) return verdict::Pass{};
     UniqueFd fresh;
     int fd = descriptors_.copy(p.pid, number);
     if (fd < 0) {
         fresh = get_descriptor(p.pidfd.get(), p.pid, number);
         if (!fresh && errno == kServed && remembered && !changes_descriptors(p)) descriptors_.note(p.pid, number, DescriptorKind::other);
-        if (!fresh) return false;  // EBADF is the kernel's to say
+        if (!fresh) return verdict::Pass{};  // EBADF is the kernel's to say
         fd = fresh.get();
     }
     if (!is_known) {
@@ -307,48 +110,53 @@ bool SyscallServer::run_by_supervisor(Thread& t, const CallHead& head, const Cal
     if (allowed && fresh && kind != DescriptorKind::other && !calling(p))
         descriptors_.keep(p.pid, number, std::move(fresh));
     if (kind == DescriptorKind::proc) {
-        if (procfs_.run_on_proc(t, head, from, body, fd)) return true;
-        if (writes(head.nr)) return false;             // to many of these only the process itself may write
-        if (has_seen_file_servers()) return false;     // see loader/os/process_locks.h
+        if (procfs_.run_on_proc(t, head, from, body, fd)) return verdict::Taken{};
+        if (writes(head.nr)) return verdict::Pass{};             // to many of these only the process itself may write
+        if (has_seen_file_servers()) return verdict::Pass{};     // see loader/os/process_locks.h
     }
-    if (!allowed) return false;
+    if (!allowed) return verdict::Pass{};
     // The driver runs before the reply. It would take this thread for idle, and give it an errand.
-    if (!table_.agenda().empty() || (t.tid.value == p.pid.value && has_slow_work(t))) return false;
+    if (!table_.agenda().empty() || (t.tid.value == p.pid.value && has_slow_work(t))) return verdict::Pass{};
     // Another process may have given it a limit.
-    if (kind == DescriptorKind::regular && writes(head.nr) && limit_of(p.pid, RLIMIT_FSIZE).rlim_cur != RLIM_INFINITY) return false;
+    if (kind == DescriptorKind::regular && writes(head.nr) && limit_of(p.pid, RLIMIT_FSIZE).rlim_cur != RLIM_INFINITY) return verdict::Pass{};
     ActiveCall active{.from = from, .since = steady_clock::now()};
     own_arena_.reset();
     auto call = decode_call(body, own_arena_);
-    if (own_arena_.unusual) return false;
+    if (own_arena_.unusual) return verdict::Pass{};
     if (!call) {
         session_.link_lost(call.error());
-        return true;
+        return verdict::Taken{};
     }
     auto result = run_directly(*call, fd, kind);
-    if (!result) return false;
+    if (!result) return verdict::Pass{};
     guard_.on_done(t, *call, {*result, 0});
     record_event(FlightEvent::call_direct, t.tid.value, head.nr);
     answering_ = true;                            // news may begin another thread's call
     hooks_.hear_children();                              // a signal that came before the data must leave before it (F4)
     answering_ = false;
-    if (table_.thread(head.tid) != &t) return true;      // or an exec of another thread has ended this one
-    if (p.state.is_ending()) return true;
+    if (t.call.has_ended()) return verdict::Taken{};      // or an exec of another thread has ended this one
+    if (p.state.is_ending()) return verdict::Taken{};
     active.call = std::move(*call);
     if (setup_.trace_file) active.text = format_call(head, body);
     stats_.run_by_supervisor++;
     t.interrupted_wait.forget();
     t.call.begin(std::move(active));
     reply(t, {*result, 0}, {}, "supervisor");
-    return true;
+    return verdict::Taken{};
 }
 
-void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const CallOrigin& from, View body) {
+CallVerdict SyscallServer::run_in_deputy(IncomingCall& incoming) {
+    auto& [t, head, from, body, needs_deputy] = incoming;
+    note_changes_of_identity(incoming);
     ActiveCall active{.from = from, .since = steady_clock::now()};
     active.arena = std::make_unique<SlotArena>(*t.process->slots, t.slot);
     auto call = decode_call(body, *active.arena);
-    if (!call) return session_.link_lost(call.error());
+    if (!call) {
+        session_.link_lost(call.error());
+        return verdict::Taken{};
+    }
     active.call = std::move(*call);
-    if (auto why = mappings_.why_only_at_home(t, active.call); !why.empty()) return send_caller_home(t, head, from, why);
+    if (auto why = mappings_.why_only_at_home(t, active.call); !why.empty()) return verdict::SendHome{std::string(why)};
     if (setup_.trace_file) active.text = format_call(head, body);
     if (head.nr == SYS_execve || head.nr == SYS_execveat) {
         t.process->state.begin_exec();
@@ -356,10 +164,10 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
     }
     delegations_.prepare_for_exports(t, active);
     std::vector<SlotOp>& ops = active.arena->before;
-    if (meets_address_limit(t, head, from, hooks_))
+    if (meets_address_limit(incoming))
         std::ranges::move(hooks_.before_address_limit(*t.process), std::back_inserter(ops));
     if (t.told.waiting.size() + ops.size() + 1 + active.arena->after.size() > OMX_MAX_OPS)
-        return answer_without_deputy(head, from, {.result = -ENOMEM});
+        return verdict::Answer{{.result = -ENOMEM}};
     auto done = take_told(t);
     ops.insert(ops.begin(), done.begin(), done.end());
     active.guest_op = static_cast<unsigned>(ops.size());
@@ -378,17 +186,18 @@ void SyscallServer::start_plain_call(Thread& t, const CallHead& head, const Call
     if (stops || may_last) {
         if (!stops) watched_.push_back(t.tid);         // a mask may let a signal through, for which it stops
         stats_.run_async++;
-        return;
+        return verdict::Taken{};
     }
     // Of hundreds of threads that all begin to wait at once (they have just arrived) the last would be served late.
     int64_t patience_us = !may_block(head.nr, head.args) ? 300 : link_.has_buffered_frame() ? 0 : 60;
     if (!waits && injector_.wait_inline(t, patience_us)) {
         stats_.run_inline++;
         collect(t);
-        return;
+        return verdict::Taken{};
     }
     stats_.run_async++;
     t.waited = {head.nr, head.args[0]};
+    return verdict::Taken{};
 }
 
 // ---- slots ----
@@ -480,7 +289,6 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
     std::optional<Link::Together> together;
     if (delegations_.is_wanted_by(t.tid)) together.emplace(link_);
     delegations_.before_reply(t, active, head);
-    head.has_no_pending_signal = !head.restart && finds_no_pending_signal(t, active.call.nr);
     head.may_tell = !head.restart && may_go_on_telling(*t.process);
     if (!head.restart) failures_.after_call(*t.process, active.call, head.result);
     if (changed_by(active.call.nr) == Changes::clocks) session_.tell_clocks();      // ahead of the answer
@@ -507,18 +315,6 @@ bool SyscallServer::may_go_on_telling(const DeputyProcess& p) {
     return metadata_.may_tell_ahead(p) && !failures_.has_lost_numbers(p);
 }
 
-// Lets its guest change its mask without waiting (remote/process/state/mask_changes.h). Looking takes some microseconds, so only a few replies behind
-// a change say it. Calls that are deferred for held output would be overtaken by a `mask` frame.
-bool SyscallServer::finds_no_pending_signal(Thread& t, uint32_t nr) {
-    if (nr == SYS_rt_sigprocmask) t.reports_left = kMostReports;
-    if (!t.reports_left) return false;
-    t.reports_left--;
-    auto& p = *t.process;
-    if (p.threads.size() > 1 || !metadata_.may_tell_ahead(p) || guard_.mode_of(p.pid) == RecoverMode::always) return false;
-    TaskStatus status(t.tid);
-    return status.exists() && !status.pending();
-}
-
 // In scratch_.
 Writer SyscallServer::begin_reply() {
     mappings_.tell_shared();
@@ -539,29 +335,6 @@ void SyscallServer::answer_without_deputy(const CallHead& head, const CallOrigin
     send_reply(from);
     if (setup_.trace_file)
         report_.trace(head.tid, std::string(call_name(head.nr)) + "(…)", head.nr, reply.result, "supervisor");
-}
-
-// setns without flags: its descriptor says of what kind the namespace is.
-static bool leads_to_own_numbers(const DeputyThread& t, const CallHead& head) {
-    auto space = head.args[1] ? fail("told by the flags") : borrow_descriptor(t, static_cast<int>(head.args[0]));
-    struct statfs fs;
-    if (!space || MountView().of_descriptor(space->get()).is_served || fstatfs(space->get(), &fs) < 0 || fs.f_type != NSFS_MAGIC) return false;
-    return static_cast<uint64_t>(ioctl(space->get(), NS_GET_NSTYPE)) & kNamespacesOfTheNode;
-}
-
-// Home knows better than the table that only a process that is here can make this call.
-void SyscallServer::send_caller_home(Thread& t, const CallHead& head, const CallOrigin& from, std::string_view why) {
-    auto active = call_without_buffers(head, from);
-    if (setup_.trace_file) active.text = fmt::format("{}(…)", call_name(head.nr));
-    t.call.begin(std::move(active));
-    reply(t, {0, kComeHome}, std::as_bytes(std::span(why)), "supervisor");
-}
-
-// The node asks for something that it may not ask for: a bug there, or worse. Nothing is run.
-void SyscallServer::refuse_call(Thread& t, const CallHead& head, std::string_view why) {
-    stats_.not_yet[std::string(call_name(head.nr))]++;
-    t.process->state.doom({fmt::format("{} was refused at home: {}", call_name(head.nr), why)});
-    t.process->state.ask(Next::kill_guest);
 }
 
 void SyscallServer::run_errand(Thread& t, const std::vector<SlotOp>& ops) {
@@ -586,8 +359,7 @@ void SyscallServer::run_waiting(Thread& t) {
     }
     if (!t.call.queued()) return has_slow_work(t) ? t.process->state.ask(Next::use_idle_deputy, t.tid) : void();
     if (late_writes_.holds_up(t, t.call.queued()->body) || (!t.call.queued()->from.ours() && is_behind_slow_calls(t, 0))) return;
-    auto [from, body] = t.call.take_queued();
-    start_call(t, from, body);
+    start_queued_call(t);
 }
 
 // ---- calls that may wait ----
@@ -620,24 +392,6 @@ bool SyscallServer::stop_watching(HomeTid tid) {
         done = true;
     }
     return done;
-}
-
-// A call that its guest has left behind when it moved, or would have, and makes again: it is being made, or is over. True: that was
-// it.
-bool SyscallServer::is_made_already(Thread& t, const CallHead& head, const CallOrigin& from, View body) {
-    auto repetition = t.call.recognise(head, from, t.process->homecoming != nullptr);
-    if (repetition == DeputyCall::Repetition::finished) {
-        auto kept = *t.call.take_kept();
-        begin_reply().raw(kept.body.data(), kept.body.size());
-        send_reply(from);
-    } else if (repetition == DeputyCall::Repetition::handler && probes_stream_in_use(t, head)) {
-        answer_without_deputy(head, from, {.result = -ESPIPE});
-    } else if (repetition == DeputyCall::Repetition::handler && may_keep(body.size())) {
-        t.call.queue(from, body);
-        t.call.ask_to_leave();
-        interrupt(t);
-    }
-    return repetition != DeputyCall::Repetition::none;
 }
 
 // The node still waits for it, unless the call has left the thread already: then nobody there knows its number any more.

@@ -2,11 +2,13 @@
 // the list of calls that it polls. It may call the services and SignalRouter, and leaves all else to the ProcessDriver.
 #pragma once
 #include <functional>
+#include <span>
 #include <vector>
 
 #include "protocol/event/spin.h"
 #include "supervisor/process/open_files/direct.h"
 #include "supervisor/process/records/deputies.h"
+#include "supervisor/process/state/call_verdict.h"
 
 namespace omx {
 
@@ -30,6 +32,15 @@ class SignalRouter;
 using FindOurs = std::function<const std::byte*(uint64_t address)>;  // Finds a call's argument in our memory.
 constexpr unsigned kMostReports = 4;
 enum class Sink { other, file, stream };
+
+// A call on its way through the stages.
+struct IncomingCall {
+    DeputyThread& thread;
+    CallHead head;
+    CallOrigin from;
+    View body;
+    bool needs_deputy = false;  // The supervisor may not make it.
+};
 
 class SyscallServer {
 public:
@@ -68,6 +79,8 @@ public:
           hooks_(std::move(hooks)) {}
 
     void on_call(const CallOrigin&, View body);
+    // Ends a thread that has no guest, if it is still there.
+    void end_thread(HomeTid);
     bool collect_watched();
     bool stop_watching(HomeTid);
     void run_waiting(Thread&);
@@ -87,24 +100,40 @@ public:
     }
 
 private:
+    using Stage = CallVerdict (SyscallServer::*)(IncomingCall&);
+    // True if every stage has passed the call on.
+    bool pass_through(std::span<const Stage>, IncomingCall&);
+    void carry_out(const IncomingCall&, const CallVerdict&);
+    void start_call(IncomingCall&);
+    void start_queued_call(Thread&);
+
+    // The stages, in their order.
+    CallVerdict drop_if_outdated(IncomingCall&);
+    CallVerdict take_one_way_call(IncomingCall&);
+    CallVerdict match_earlier_call(IncomingCall&);
+    CallVerdict yield_to_signals(IncomingCall&);
+    CallVerdict wait_for_deputy(IncomingCall&);
+    CallVerdict check_place(IncomingCall&);
+    CallVerdict report_known_error(IncomingCall&);
+    CallVerdict free_kept_memory(IncomingCall&);
+    CallVerdict guard_checkpoint(IncomingCall&);
+    CallVerdict run_special_call(IncomingCall&);
+    CallVerdict run_in_supervisor(IncomingCall&);
+    CallVerdict run_in_deputy(IncomingCall&);
+
+    bool queue(const IncomingCall&);
+    void count_call(const IncomingCall&);
+    [[nodiscard]] bool meets_address_limit(const IncomingCall&) const;
+    void note_changes_of_identity(const IncomingCall&);
     void start_thread_exit(Thread&, const CallHead&, const CallOrigin&);
     void see_it_end(HomeTid);
     void run_errand(Thread&, const std::vector<SlotOp>&);
-    bool may_keep(size_t bytes);
-    void start_call(Thread&, const CallOrigin&, View body);
     void reply_with_names(Thread&, ReplyHead);
-    void start_plain_call(Thread&, const CallHead&, const CallOrigin&, View body);
-    bool run_by_supervisor(Thread&, const CallHead&, const CallOrigin&, View body, bool is_allowed);
     Writer begin_reply();
     void send_reply(const CallOrigin&, View tail = {}, Link::Priority = Link::Priority::urgent);
-    void refuse_call(Thread&, const CallHead&, std::string_view why);
-    void send_caller_home(Thread&, const CallHead&, const CallOrigin&, std::string_view why);
     void answer_not_begun(const Thread&, const CallHead&, const CallOrigin&, View body, bool is_overtaken = true);
-    void postpone(const CallHead&, const CallOrigin&, View body);
-    bool is_made_already(Thread&, const CallHead&, const CallOrigin&, View body);
     void on_told(Thread&, const CallHead&, View body);
     bool note_action(Thread&, const CallHead&, View body);
-    bool finds_no_pending_signal(Thread&, uint32_t nr);
     bool may_go_on_telling(const DeputyProcess&);
 
     const JobSetup& setup_;
@@ -144,6 +173,7 @@ Sink sink_of_long_write(const DeputyThread&, uint32_t nr, const CallArgs&, size_
 void queue_mask(DeputyThread&, uint64_t mask);
 // The one whose one-way calls may be waiting for a file server, if any.
 DeputyThread* thread_at_slow_calls(const DeputyProcess&);
+bool is_behind_slow_calls(const DeputyThread&, uint32_t nr);
 std::vector<SlotOp> take_told(DeputyThread&, bool ends_at_first_number = false);
 
 }  // namespace omx

@@ -91,6 +91,7 @@ Status Job::run() {
     driver_.on_children();  // stops from before SIGCHLD was blocked
     Spinner::Clock::time_point burst_at{};
     for (bool in_burst = false; role_.goes_on() || late_writes_.output().held_bytes();) {
+        table_.retired().free();
         heard_at_.reset();
         driver_.run();
         syscalls_.stop_watching_all();
@@ -107,7 +108,7 @@ Status Job::run() {
         if (first_checkpoints_.store_some()) more = true, planner_.on_schedule_change();
         more |= recovery_.tend();
         restorer_.retry_behind_output();
-        more |= !table_.agenda().empty();
+        more |= driver_.has_work();
         auto ran = loop_.run_once(more || in_burst ? 0 : -1);
         if (!ran) return std::unexpected(ran.error());
         if (heard_at_) spinner_.slept(*heard_at_ - idle_since), burst_at = *heard_at_;
@@ -230,7 +231,7 @@ void Job::route(const Frame& f) {
         }
         case FrameType::clock_ask:
             role_.on_worker_time(f.id);
-            return dispatch(f, session_, &NodeSession::on_clock_ask);
+            return dispatch(f, *this, &Job::on_clock_ask);
         case FrameType::ping:
             return link_.send(FrameType::pong, f.id, f.body);
         case FrameType::evict:
@@ -242,6 +243,11 @@ void Job::route(const Frame& f) {
         default:
             return session_.link_lost({fmt::format("the node sent a {} frame, which only home may send", name(f.type))});
     }
+}
+
+void Job::on_clock_ask(const ClockAsk& ask) {
+    link_.send(FrameType::clock, 0, home_clocks(ask.asked));
+    role_.on_node_load(ask.at_work);
 }
 
 void Job::on_image_done(const ImageDone& done) {
@@ -275,7 +281,9 @@ void Job::on_thread_ending(DeputyThread& t) {
 
 void Job::close_link() {
     say_job_is_over(link_);
-    termination_.end_job("", "");
+    session_.go_down("");
+    session_.mark_loss_handled();
+    termination_.on_link_lost();
     file_server_.drop_files();
     pieces_.clear();
     session_.close_link();

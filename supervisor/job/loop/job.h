@@ -104,6 +104,7 @@ private:
     void on_message(const GroupMessage&);
     void on_handover(const Handover&, const GroupMessage&);
     void on_image_done(const ImageDone&);
+    void on_clock_ask(const ClockAsk&);
     bool on_fork_at_home(HomePid parent, Process& child);
     void on_exec(Process&);
     void on_program_at_home(Process&);
@@ -146,13 +147,11 @@ private:
     JobReport report_{setup_, link_, stats_, group_, table_};
     JobPolicy policy_{setup_, loop_, table_, injector_, report_};
     NodeSession session_{setup_, loop_, link_, spinner_, table_, report_,
-        {.end_job = [this](auto& line, auto& line_of_each) { delegations_.clear(), termination_.end_job(line, line_of_each); },
-         .hear_link = std::bind_front(&Job::hear_link, this),
+        {.hear_link = std::bind_front(&Job::hear_link, this),
          .on_silence = [this] {
              outgoing_.on_silence();
              termination_.on_silence();
          },
-         .on_load = std::bind_front(&GroupRole::on_node_load, &role_),
          .can_recover = std::bind_front(&Protections::covers_all, &protections_)}};
     OldCopies old_copies_{link_, session_};
     SchedulingSync scheduling_{loop_, link_, kept_, table_, session_, old_copies_,
@@ -163,15 +162,12 @@ private:
         std::bind_front(&Protections::note_input, &protections_)};
     HomeProcfs procfs_{setup_, link_, stats_, kept_, table_, session_, file_server_,
         {.reply = std::bind_front(&SyscallServer::reply, &syscalls_),
-         .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),
          .ask_elsewhere = [this](const ProcPath& path, auto on_text) { return proc_queries_.ask(path, false, std::move(on_text)); },
          .is_elsewhere = [this](HomeTid tid) { return group_.supervisor_of(tid) || residents_.has(HomePid(tid.value)); }}};
     ProcQueries proc_queries_{loop_, link_, group_, table_, session_, procfs_};
     LibuvUsers libuv_users_;
     UsageWatch usage_{link_, group_, table_, injector_, session_, procfs_, proc_queries_};
-    LateWrites late_writes_{loop_, table_, report_,
-        {.run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_),
-         .on_frame = std::bind_front(&Job::on_frame, this)}};
+    LateWrites late_writes_{loop_, table_, report_, std::bind_front(&Job::on_frame, this)};
     DelegationServer delegations_{setup_, loop_, link_, stats_, shared_, kept_, late_writes_.output(), table_, session_,
         late_writes_,
         {.finish_one_way_calls = [this] { syscalls_.see_to_told(); },
@@ -183,8 +179,7 @@ private:
     DeputyMappings mappings_{setup_, loop_, link_, shared_, kept_, table_, injector_, session_, file_server_,
         {.answer_without_deputy = std::bind_front(&SyscallServer::answer_without_deputy, &syscalls_),
          .collect = std::bind_front(&SyscallServer::collect, &syscalls_),
-         .reply = std::bind_front(&SyscallServer::reply, &syscalls_),
-         .run_waiting = std::bind_front(&SyscallServer::run_waiting, &syscalls_)}};
+         .reply = std::bind_front(&SyscallServer::reply, &syscalls_)}};
     WidePrograms wide_{setup_, group_, injector_, policy_};
     EscapeNotices escapes_{setup_, report_};
     InheritedPages inherited_{loop_, table_};
@@ -254,7 +249,7 @@ private:
     RelayTarget arrivals_{setup_, loop_, link_, kept_, table_, registry_, session_, old_copies_, file_server_,
         syscalls_, signals_, termination_, deputy_handovers_,
         {.takes_guests = std::bind_front(&GroupRole::is_open, &role_)}};
-    ProcessDriver driver_{link_, table_, session_, old_copies_, signals_, lifecycle_, termination_, deferred_stops_,
+    ProcessDriver driver_{link_, table_, session_, old_copies_, delegations_, syscalls_, signals_, lifecycle_, termination_, deferred_stops_,
         stops_, detacher_, placement_, deferred_, outgoing_, incoming_, restorer_, checkpointer_,
         relay_};
     FirstCheckpoints first_checkpoints_{setup_, link_, kept_, shared_, table_, protections_};

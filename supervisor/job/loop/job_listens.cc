@@ -20,7 +20,7 @@ bool Job::tend_journeys() {
     control_server_.tell_askers();
     has_news |= orders_.tend();
     detacher_.settle_who_is_home();
-    has_news |= !table_.agenda().empty();
+    has_news |= driver_.has_work();
     driver_.run();
     return has_news || group_.has_messages();
 }
@@ -82,9 +82,14 @@ bool Job::hear_link() {
         return !table_.processes().empty() || !group_.rows().empty() || !residents_.empty() || session_.silence().awaits_receipt();
     };
     while (session_.is_up() && !session_.is_broken() && needs_node()) {
+        table_.retired().free();
         auto bytes = link_.counters().bytes_in;
         auto frame = link_.receive();
-        if (!frame) return session_.link_broke(frame.error()), true;
+        if (!frame) {
+            session_.link_broke(frame.error());
+            any = true;
+            break;
+        }
         if (link_.counters().bytes_in != bytes || *frame) any = true;
         if (!*frame) break;
         on_frame(**frame);
@@ -93,6 +98,7 @@ bool Job::hear_link() {
         if (!link_.has_buffered_frame()) break;
     }
     if (syscalls_.has_told_calls()) syscalls_.see_to_told();
+    driver_.run();
     return any;
 }
 

@@ -2,7 +2,9 @@
 
 #include <sys/wait.h>
 
+#include "supervisor/files/delegation/delegation_server.h"
 #include "supervisor/forwarding/signals/signal_router.h"
+#include "supervisor/forwarding/syscalls/syscall_server.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"
 #include "supervisor/lifecycle/detach/detacher.h"
 #include "supervisor/lifecycle/exec/exec_placement.h"
@@ -24,12 +26,25 @@ namespace omx {
 
 // A step may wait for a stop, and so enter this again.
 void ProcessDriver::run() {
-    for (auto& agenda = table_.agenda(); !agenda.empty();) {
+    auto& agenda = table_.agenda();
+    while (has_work()) {
+        if (session_.has_unhandled_loss()) {
+            on_link_lost();
+            continue;
+        }
         auto* p = table_.process(agenda.front());
         auto step = p ? p->state.take_step() : std::nullopt;
         // NOLINTNEXTLINE(clang-analyzer-core.NonNullParamChecker): only a process has a step.
         step ? take(*p, *step) : agenda.pop_front();
     }
+}
+
+bool ProcessDriver::has_work() const { return session_.has_unhandled_loss() || !table_.agenda().empty(); }
+
+void ProcessDriver::on_link_lost() {
+    session_.mark_loss_handled();
+    delegations_.clear();
+    termination_.on_link_lost();
 }
 
 bool ProcessDriver::on_children() {
@@ -72,6 +87,9 @@ void ProcessDriver::take(Process& p, const DriverStep& step) {
             return t ? lifecycle_.finish_clone_if_ready(*t) : lifecycle_.finish_clones(p);
         case Next::finish_undo:
             return p.undo ? lifecycle_.undo_done(p) : void();
+        case Next::start_queued_call:
+            if (t && t->call.is_idle() && !p.undo) syscalls_.run_waiting(*t);
+            return;
         case Next::use_idle_deputy:
             if (t && t->call.is_idle() && !t->call.active() && !t->call.queued() && !p.homecoming)
                 deferred_.go_on_emptying(*t);

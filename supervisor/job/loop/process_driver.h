@@ -8,6 +8,7 @@ namespace omx {
 class Checkpointer;
 class DeferredStops;
 class DeferredWork;
+class DelegationServer;
 class DeputyStops;
 class Detacher;
 class ExecPlacement;
@@ -19,6 +20,7 @@ class OutgoingMigration;
 class ProcessTable;
 class RelaySource;
 class SignalRouter;
+class SyscallServer;
 class Termination;
 class ThreadRestorer;
 
@@ -26,7 +28,7 @@ class ProcessDriver {
 public:
     using Process = DeputyProcess;
 
-    ProcessDriver(Link& link, ProcessTable& table, NodeSession& session, OldCopies& old_copies, SignalRouter& signals,
+    ProcessDriver(Link& link, ProcessTable& table, NodeSession& session, OldCopies& old_copies, DelegationServer& delegations, SyscallServer& syscalls, SignalRouter& signals,
                   Lifecycle& lifecycle, Termination& termination, DeferredStops& deferred_stops, DeputyStops& stops,
                   Detacher& detacher, ExecPlacement& placement, DeferredWork& deferred, OutgoingMigration& outgoing,
                   IncomingMigration& incoming, ThreadRestorer& restorer, Checkpointer& checkpointer, RelaySource& relay)
@@ -34,6 +36,8 @@ public:
           table_(table),
           session_(session),
           old_copies_(old_copies),
+          delegations_(delegations),
+          syscalls_(syscalls),
           signals_(signals),
           lifecycle_(lifecycle),
           termination_(termination),
@@ -50,6 +54,7 @@ public:
 
     // After each frame and each stop, so that the next one finds no step half done, and before the loop waits.
     void run();
+    [[nodiscard]] bool has_work() const;
     // Handles all stops and exits that are waiting. False if there was none.
     bool on_children();
     void on_status(HomeTid, int status);
@@ -60,6 +65,7 @@ public:
     void on_stays(const ImageDone&);
 
 private:
+    void on_link_lost();
     void take(Process&, const DriverStep&);
     void pursue_goal(Process&);
     void collect(DeputyThread&);
@@ -69,6 +75,8 @@ private:
     ProcessTable& table_;
     NodeSession& session_;
     OldCopies& old_copies_;
+    DelegationServer& delegations_;
+    SyscallServer& syscalls_;
     SignalRouter& signals_;
     Lifecycle& lifecycle_;
     Termination& termination_;

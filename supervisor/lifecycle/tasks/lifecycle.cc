@@ -37,13 +37,13 @@ static bool make_room_for_memfd(DeputyThread&, user_regs_struct);
 
 // An exec has ended all threads of the process. The leader's record is made anew.
 void Lifecycle::drop_threads(Process& p) {
-    for (auto& [tid, t] : p.threads) {
-        table_.unlist_thread(tid);
+    while (!p.threads.empty()) {
+        auto tid = p.threads.begin()->first;
+        table_.remove_thread(p, tid);
         end_unborn_of(tid);
         std::erase_if(announced_, [tid](auto& child) { return child.second == tid; });   // whose number is another's now
     }
     end_nobodys_children();
-    p.threads.clear();
 }
 
 // ---- clone ----
@@ -229,7 +229,7 @@ void Lifecycle::finish_clone_if_ready(Thread& parent) {
     syscalls_.reply(parent, {result, 0}, View(attachment));
     if (auto made = table_.thread(HomeTid(static_cast<pid_t>(result))); made && made->new_mask) syscalls_.run_waiting(*made);
     end_nobodys_children();                       // which may have been its
-    if (in_vain) end_unwanted(HomeTid(static_cast<pid_t>(result)));
+    if (in_vain) syscalls_.end_thread(HomeTid(static_cast<pid_t>(result)));
     // The migration may be using the parent by now. A call that is waiting begins anew after the move.
     if (in_vain && parent.process->homecoming) return parent.process->state.ask(Next::continue_migration);
     if (parent.call.queued() && !parent.process->undo) syscalls_.run_waiting(parent);

@@ -63,7 +63,6 @@ public:
 
 private:
     void take_back_thread(Thread& maker, uint64_t call);
-    void end_unwanted(HomeTid made);
     void end_unborn_of(HomeTid parent);
     void on_new_tracee(HomeTid child);
     HomePid stay_like_parent(Process&, HomePid parent);

@@ -39,10 +39,7 @@ bool is_no_deputy_yet(const DeputyProcess& p) {
 }
 }  // namespace
 
-void Termination::end_job(const std::string& line, const std::string& line_of_each) {
-    if (!session_.is_up()) return;
-    session_.go_down(line_of_each);
-    if (!line.empty()) report_.say(line);
+void Termination::on_link_lost() {
     std::vector<Process*> away, travelling;
     for (auto& [pid, p] : table_.processes()) {
         if (p->state.has_guest()) away.push_back(p.get());
@@ -53,7 +50,8 @@ void Termination::end_job(const std::string& line, const std::string& line_of_ea
             outgoing_.stay(*p, "the link to its node is gone");
         else
             restorer_.go_back(*p);  // if all of it is here
-    for (auto p : away) lose_guest(*p);
+    for (auto p : away)
+        if (!p->threads.empty()) lose_guest(*p);
     if (!hooks_.has_balancer()) residents_.clear();
     shared_.forget_all();
 }

@@ -65,7 +65,8 @@ public:
           losses_(losses),
           hooks_(std::move(hooks)) {}
 
-    void end_job(const std::string& line, const std::string& line_of_each);
+    // The link is down for good. Migrations end, and guests are recovered or lost.
+    void on_link_lost();
     // The node does not answer. Signals that end or stop a process take effect without it.
     void on_silence();
     void on_image_done(const ImageDone&);

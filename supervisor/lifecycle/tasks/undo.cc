@@ -48,13 +48,7 @@ void Lifecycle::on_undo(const UndoFrame& frame) {
 void Lifecycle::take_back_thread(Thread& maker, uint64_t call) {
     if (maker.call.give_back(call)) return;
     auto made = std::ranges::find(maker.last_made, call, &DeputyThread::Made::call);
-    if (made != maker.last_made.end()) end_unwanted(std::exchange(*made, {}).tid);
-}
-
-void Lifecycle::end_unwanted(HomeTid made) {
-    if (!table_.thread(made)) return;
-    marshal::CallHeader exits{.tid = made.value, .nr = SYS_exit, .args = {}};
-    syscalls_.on_call({}, std::as_bytes(std::span(&exits, 1)));
+    if (made != maker.last_made.end()) syscalls_.end_thread(std::exchange(*made, {}).tid);
 }
 
 // A thread that has ended in the middle of its clone is told nothing any more, and the node never hears of the child.

@@ -49,7 +49,8 @@ void NodeSession::go_on_over(std::unique_ptr<Channel> channel, uint64_t frames_t
 }
 
 void NodeSession::go_down(const std::string& last_words) {
-    link_up_ = false;
+    if (!std::exchange(link_up_, false)) return;
+    has_unhandled_loss_ = true;
     line_of_each_ = last_words;
     loop_.unwatch_readable(link_.fd());
     silence_.reset();
@@ -135,11 +136,6 @@ void NodeSession::on_node_found(const Endpoint& at) {
     if (!broken_) link_broke({"the node has another address now", ECONNRESET});
 }
 
-void NodeSession::on_clock_ask(const ClockAsk& ask) {
-    link_.send(FrameType::clock, 0, home_clocks(ask.asked));
-    hooks_.on_load(ask.at_work);
-}
-
 // A guest's clock must follow when somebody sets ours, also a guest that waits for nothing else.
 void NodeSession::watch_clocks() {
     constexpr time_t kNever = 9'000'000'000;
@@ -164,14 +160,13 @@ void NodeSession::tell_clocks() {
 }
 
 void NodeSession::link_lost(const Error& why) {
-    hooks_.end_job("", fmt::format("lost the link to node {}: {}", setup_.node_name, why.what));
+    go_down(fmt::format("lost the link to node {}: {}", setup_.node_name, why.what));
 }
 
 // The node takes up more than it may (job_limits.h). There may be thousands of processes by now: it is said once.
 void NodeSession::too_much(std::string_view limit, uint64_t most, std::string_view what) {
-    hooks_.end_job(fmt::format("node {} asks for too much: more than {} {} (--limit {}=N allows it more)", setup_.node_name,
-                        most, what, limit),
-            "");
+    if (link_up_) report_.say(fmt::format("node {} asks for too much: more than {} {} (--limit {}=N allows it more)", setup_.node_name, most, what, limit));
+    go_down("");
 }
 
 // The node measures the way by asking for our clocks, and for that each answer must come at once. Until its first image

@@ -1,6 +1,6 @@
 // Owns the state of the link to the job's node (up, silent, broken or down), its reconnection and the clock
-// synchronisation. link_lost and too_much end the job at once, so a DeputyThread may be gone when they return. It calls
-// higher layers only through its hooks.
+// synchronisation. link_lost and too_much take the link down at once, and the ProcessDriver then sees to the guests. It
+// calls higher layers only through its hooks.
 #pragma once
 #include <functional>
 #include <optional>
@@ -21,12 +21,9 @@ class ProcessTable;
 class NodeSession {
 public:
     struct Hooks {
-        std::function<void(const std::string& line, const std::string& line_of_each)> end_job;
         std::function<bool()> hear_link;
         // Called several times a second while the node does not answer.
         std::function<void()> on_silence = [] {};
-        // The node has said how many threads it has that are runnable.
-        std::function<void(unsigned)> on_load = [](unsigned) {};
         // Whether giving the node up would cost only work, and no process.
         std::function<bool()> can_recover = [] { return false; };
     };
@@ -42,15 +39,17 @@ public:
           hooks_(std::move(hooks)) {}
 
     void answer_first_questions(int link, const std::function<bool()>& hear, int questions);
-    void on_clock_ask(const ClockAsk&);
     void watch_clocks();
     void tell_clocks();
     void link_lost(const Error&);
     void link_broke(const Error&);
     void prepare_to_rejoin();
     void too_much(std::string_view limit, uint64_t most, std::string_view what);
-    // The link is given up for good. Processes that are on the node end with `last_words`.
+    // The link is given up for good. Processes that are on the node end with `last_words`. Only the first call counts.
     void go_down(const std::string& last_words);
+    // Whether the link has gone down, and its guests have not been seen to yet.
+    bool has_unhandled_loss() const { return has_unhandled_loss_; }
+    void mark_loss_handled() { has_unhandled_loss_ = false; }
     // Only after go_down.
     void close_link();
     bool is_up() const { return link_up_; }
@@ -89,7 +88,7 @@ private:
     RevocationWatch revocation_{loop_, link_, [this] { link_lost({"it has been removed from the cluster"}); }};
     NodeFinder finder_{loop_, link_, {[this] { return is_broken(); }, [this](auto& at) { on_node_found(at); }}};
     SilenceWatch silence_{loop_, link_, silence_hooks()};
-    bool has_told_of_silence_ = false;
+    bool has_told_of_silence_ = false, has_unhandled_loss_ = false;
     std::string line_of_each_;
     Spinner::Clock::time_point clocks_told_ = Spinner::Clock::now();
     UniqueFd clock_set_;  // Readable when CLOCK_REALTIME has been set.

@@ -187,8 +187,7 @@ bool Recovery::end_newer_threads(Process& p, const Checkpoint& checkpoint) {
         if (t->call.has_ended() || std::ranges::count(checkpoint.image.threads, tid, &ThreadState::tid)) continue;
         t->call.roll_back(std::nullopt);
         t->interrupted = 0;
-        marshal::CallHeader exit{.tid = tid.value, .nr = SYS_exit, .args = {}};
-        syscalls_.on_call({}, std::as_bytes(std::span(&exit, 1)));
+        syscalls_.end_thread(tid);
         return true;
     }
     return false;

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "protocol/recorder/precondition.h"
+
 namespace omx {
 
 DeputyThread* ProcessTable::thread(HomeTid tid) {
@@ -17,9 +19,32 @@ DeputyProcess* ProcessTable::process(HomePid pid) {
 DeputyThread& ProcessTable::add_thread(Process& p, HomeTid tid, unsigned slot) {
     auto t = std::make_unique<Thread>(Thread{.tid = tid, .process = &p, .slot = slot});
     auto& added = *t;
-    p.threads[tid] = std::move(t);
+    retired_.add(std::exchange(p.threads[tid], std::move(t)));
     threads_[tid] = &added;
     return added;
+}
+
+void ProcessTable::remove_thread(Process& p, HomeTid tid) {
+    auto entry = p.threads.extract(tid);
+    if (!OMX_EXPECT(entry, tid.value)) return;
+    auto& removed = entry.mapped();
+    // A new task may have the id already.
+    if (thread(tid) == removed.get()) threads_.erase(tid);
+    if (!removed->call.has_ended()) removed->call.end();
+    retired_.add(std::move(removed));
+}
+
+void ProcessTable::remove_process(HomePid pid) {
+    auto entry = processes_.extract(pid);
+    if (!entry) return;
+    auto& p = *entry.mapped();
+    while (!p.threads.empty()) remove_thread(p, p.threads.begin()->first);
+    retired_.add(std::move(entry.mapped()));
+}
+
+DeputyProcess& ProcessTable::replace_process(HomePid pid) {
+    remove_process(pid);
+    return add_process(pid);
 }
 
 size_t threads_away(const ProcessTable& table) {
@@ -45,7 +70,8 @@ DeputyProcess& ProcessTable::put_back(std::unique_ptr<Process> p) {
     for (auto& [tid, t] : p->threads) threads_[tid] = t.get();
     agenda_.push_back(p->pid);
     auto& place = processes_[p->pid];
-    return *(place = std::move(p));
+    retired_.add(std::exchange(place, std::move(p)));
+    return *place;
 }
 
 }  // namespace omx

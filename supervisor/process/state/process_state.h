@@ -26,6 +26,7 @@ enum class Next : uint8_t {
     finish_errand,       // The leading thread of that migration has done a piece of its work.
     finish_clone,        // Of that thread, or else of all.
     finish_undo,
+    start_queued_call,  // What has held up the thread's next call is over.
     use_idle_deputy,
     watch_errands,  // Its deputy has slow work left.
     replay_stop,    // The thread is still in the stop with this status.
