@@ -16,11 +16,6 @@
 #define OMX_ISLAND_DATA_BYTES (OMX_ISLAND_JOURNAL + OMX_JOURNAL_BYTES - OMX_ISLAND_DATA)
 #define OMX_ISLAND_CODE (OMX_ISLAND_BASE + 0x28000) /* read and execute: this code, then the stubs */
 #define OMX_ISLAND_CODE_BYTES 0x3800
-#define OMX_GATES (OMX_ISLAND_CODE + OMX_ISLAND_CODE_BYTES) /* ways of rt_sigprocmask: remote/process/traps/mask_gates.h */
-#define OMX_GATE_BYTES 80
-#define OMX_GATES_MOST 16
-#define OMX_GATE_FALLS (OMX_GATES + OMX_GATES_MOST * OMX_GATE_BYTES) /* the same by notification, each */
-#define OMX_GATE_FALL_BYTES 24
 #define OMX_ISLAND_STUBS (OMX_ISLAND_BASE + 0x2c000)
 #define OMX_ISLAND_STUBS_BYTES 0x1000
 #define OMX_ISLAND_ALL_CODE_BYTES (OMX_ISLAND_STUBS + OMX_ISLAND_STUBS_BYTES - OMX_ISLAND_CODE)
@@ -64,8 +59,6 @@ struct omx_island_data {
     uint64_t lock;
     int64_t result;
     uint64_t old_state, new_state; /* of the journal, before and after the call's commit */
-    uint64_t gate_mask; /* the signals that every thread blocks, as home knows … */
-    uint64_t gates_open; /* … or 0: that isn't so */
     uint64_t journal_at, mapped_at; /* offsets in the worker's file: of the process's journal, and of the one that is mapped */
     int32_t sole_thread; /* the worker's: the only one that runs in this memory, or 0 */
 };

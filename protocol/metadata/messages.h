@@ -1,8 +1,7 @@
 // The file cache's messages besides `names` frames (docs/internals/file-cache.md). A `cache` frame holds any number of
 // them.
 #pragma once
-#include <sys/resource.h>
-#include <sys/sysinfo.h>
+#include <sys/sysmacros.h>
 
 #include <ratio>
 
@@ -54,26 +53,20 @@ struct InheritedDescriptor {
     OMX_FIELDS(fd, closes_safely, facts)
 };
 
-// What a program asks in order to size its heap.
-struct MemoryFacts {
-    bool is_known = false;
-    rlimit address_space{}, data{}, resident{};
-    std::array<std::byte, sizeof(struct sysinfo)> machine{};
-    OMX_FIELDS(is_known, address_space, data, resident, machine)
-};
-
 // Precedes the image of a new program.
 struct ProgramState {
     HomePid pid;
-    bool may_tell = false, uses_names = false, has_no_pending_signal = false;
+    bool may_tell = false, uses_names = false;
+    bool reserved_flag = false;
     uint64_t moves = 0;
     View directory;
     int32_t descriptor_limit = 0;  // The list has all descriptors below this number.
     std::vector<InheritedDescriptor> descriptors;
-    MemoryFacts memory;
-    OMX_FIELDS(pid, may_tell, uses_names, has_no_pending_signal, moves, directory, descriptor_limit, descriptors,
-               memory)
+    std::array<std::byte, 161> reserved{};  // Like the flag, it is sent as zeroes and ignored.
+    OMX_FIELDS(pid, may_tell, uses_names, reserved_flag, moves, directory, descriptor_limit, descriptors, reserved)
 };
+
+inline bool is_dev_null(const struct stat& facts) { return S_ISCHR(facts.st_mode) && facts.st_rdev == makedev(1, 3); }
 
 using FromHome = std::variant<FileContent, Location, ProgramState>;
 

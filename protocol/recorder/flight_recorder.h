@@ -16,7 +16,7 @@ enum class FlightEvent : uint8_t {
     call_queue,
     call_post,
     call_finish,
-    call_direct,
+    call_direct,  // Only in the records of earlier releases.
     call_interrupt,
     call_step_aside,
     call_take_up,

@@ -40,7 +40,6 @@ constexpr uint16_t kComeHome = 1;
 struct ReplyHead {
     int64_t result = 0;          // as in rax: value or -errno
     uint16_t restart = 0;        // 0, kComeHome, or the class at the deputy's signal stop: 512, 513, 514 or 516
-    bool has_no_pending_signal = false;      // home has looked, and found none for this thread
     bool may_tell = false;                   // the node may answer calls of this process from its cache
 };
 struct Reply {

@@ -7,7 +7,7 @@ namespace {
 
 using marshal::load;
 
-struct ReplyHeader { int64_t result; uint16_t restart; uint8_t no_signal, may_tell; uint32_t count; };
+struct ReplyHeader { int64_t result; uint16_t restart; uint8_t reserved, may_tell; uint32_t count; };
 static_assert(sizeof(ReplyHeader) == 16);
 constexpr uint32_t kSoft = 1u << 31;        // in a piece's length: the guest's memory may refuse it
 
@@ -75,7 +75,7 @@ constexpr size_t kTailBytes = 32 << 10;      // from here on a copy costs more t
 // Returns the last piece's bytes if they were left out.
 View encode(const HomeCall& call, const ReplyHead& head, Writer& out, bool leave_tail) {
     size_t start = out.out().size();
-    out.put(ReplyHeader{head.result, head.restart, head.has_no_pending_signal, head.may_tell, 0});
+    out.put(ReplyHeader{head.result, head.restart, 0, head.may_tell, 0});
     Amounts amounts(head);
     uint32_t count = 0;
     View tail;
@@ -110,9 +110,9 @@ View encode_reply_but_tail(const HomeCall& call, const ReplyHead& head, Writer& 
 Result<Reply> apply_reply(View body, uint32_t nr, const CallArgs&, GuestMemory& memory) {
     Reader in(body);
     auto head = in.get<ReplyHeader>();
-    if (!in.ok() || !restart_class(head.restart) || head.no_signal > 1 || head.may_tell > 1)
+    if (!in.ok() || !restart_class(head.restart) || head.reserved > 1 || head.may_tell > 1)
         return fail(fmt::format("a reply to system call {} has no proper head", nr));
-    Reply reply{{head.result, head.restart, head.no_signal == 1, head.may_tell == 1}, {}};
+    Reply reply{{head.result, head.restart, head.may_tell == 1}, {}};
     for (uint32_t i = 0; i < head.count; ++i) {
         auto guest = in.get<uint64_t>();
         auto length = in.get<uint32_t>();

@@ -141,11 +141,6 @@ void CloneQueue::start_next_clone() {
             continue;
         }
         clone_ = next;
-        if (take_next_thread(*t, *clone_)) {
-            if (clone_->number != HomeTid()) run_clone(*t);
-            continue;
-        }
-        if (!next_threads_.empty() || last_made_.maker != t->tid) give_back_next_thread();
         // Home needs flags and exit signal only: memory, stack and TLS are the guest's.
         forwarder_.forward(*t, 0, SYS_clone, {clone_->flags});
         clone_->call = t->call.current().id;
@@ -187,23 +182,16 @@ void CloneQueue::run_clone(Thread& t) {
     c.rewritten = regs.orig_rax != t.at_stop.orig_rax || regs.rdi != t.at_stop.rdi;
     if (c.rewritten && !tracee::set_registers(t.tid, regs)) return;
     if (!std::exchange(c.signals_wait, true) && !keep_signals_waiting(t, c)) return;
-    if (!c.is_thread) {
-        if (c.blocks_all) t.mask = c.mask;
-        masks_.weigh_gates(*t.process);                         // closes them: see there
-    }
     c.running = true;
     disturb_clone(t);
-    if (needs_no_stop(t, c)) return make_without_stop(t);
-    if (std::exchange(t.clones_unseen, false)) tracee::request(PTRACE_SETOPTIONS, t.tid, 0, tracee::kGuestOptions);
     run_to_its_end(t);
     if (c.is_thread) see_it_made(t.tid);
 }
 
 // A pending signal would make the kernel's clone return early, after home's has succeeded: signals wait meanwhile.
 static bool keep_signals_waiting(const GuestThread& t, Clone& c) {
-    c.mask = t.mask;
-    if (!blocks_all(c.mask) && !tracee::signal_mask(t.tid, c.mask)) return false;
-    c.blocks_all = blocks_all(c.mask);                   // it may have done that by a gate
+    if (!tracee::signal_mask(t.tid, c.mask)) return false;
+    c.blocks_all = blocks_all(c.mask);
     return c.blocks_all || tracee::set_signal_mask(t.tid, ~uint64_t{0});
 }
 
@@ -282,7 +270,6 @@ void CloneQueue::finish_clone_if_ready() {
     if (!c.is_thread && parent.container) p.container = {{parent.container.at_home.pid_namespace, c.inner_id}, parent.container.here};
     auto& child = guests_.add_thread(p, c.number, c.inner_id);
     child.mask = caller->mask, child.mask_at_home = caller->mask_at_home;
-    if (c.is_thread) child.made_by = caller->at_stop.rip;
     if (!c.is_thread) {
         timekeeper_.forget_use_of_ended(p.pid);                   // another process's, which nobody will wait for any more
         p.stage = Process::Stage::running;
@@ -302,7 +289,6 @@ void CloneQueue::finish_clone_if_ready() {
             c.args.flags & CLONE_FILES ? parent.installed : std::make_shared<InstalledFiles>(*parent.installed);
         descriptors_.on_fork(parent, p, c.args.flags);
         p.knows = parent.knows;
-        if (caller->mask_changes.is_allowed()) child.mask_changes.on_report({p.knows});      // a new process has no signal pending
         bool apart = !(c.args.flags & (CLONE_VM | CLONE_FILES));
         p.island = parent.island.of_child(), p.alone = apart;
         parent.may_share = p.may_share = true;
@@ -332,7 +318,6 @@ void CloneQueue::finish_clone_if_ready() {
     if (p.space == parent.space || !mappings_.watch_childs_mappings(child, parent.space)) injector_.resume(child);
     if (parent.homing || parent.frozen) rest_behind_call(*caller);
     else injector_.resume(*caller);
-    if (c.is_thread && !(c.flags & CLONE_PIDFD)) expect_next_thread(*caller, c.flags);
     clone_over();
 }
 
@@ -399,6 +384,12 @@ void CloneQueue::undo_lost_clone(HomeTid caller, View reply) {
     auto answer = apply_reply(reply, SYS_clone, {}, nobody.memory);
     if (!answer || answer->head.restart || answer->head.result <= 0) return;
     link_.send(FrameType::undo, 0, UndoFrame{HomePid(static_cast<pid_t>(answer->head.result)), caller, 0});
+}
+
+bool CloneQueue::takes_unawaited_reply(uint64_t id, HomeTid caller, View reply) {
+    if (!lost_clones_.erase(id)) return false;
+    undo_lost_clone(caller, reply);
+    return true;
 }
 
 // A clone has ended one way or another: who waited for it may go on.

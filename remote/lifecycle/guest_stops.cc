@@ -102,7 +102,7 @@ void GuestStops::held_reply(Thread& t, const GuestCall& call, const Reply& reply
     if (call.nr == SYS_getpgrp) return forwarder_.go_home_for(t, 0, SYS_clone, {}, kTooManyProcesses);     // see on_call_end_stop
     if ((call.nr == SYS_execve || call.nr == SYS_execveat) && reply.head.result == 0) return restorer_.begin_exec(t);
     if (call.nr == SYS_rt_sigprocmask) {             // see on_sigreturn
-        masks_.follow_mask(t, call.args);
+        follow_mask(t, call.args);
         if (t.process->homing) return injector_.rerun_held_call(t);
         return signals_.finish_sigreturn(t);
     }
@@ -114,7 +114,7 @@ void GuestStops::held_reply(Thread& t, const GuestCall& call, const Reply& reply
 void GuestStops::on_thread_end(Thread& t) {
     auto tid = t.tid;
     auto& p = *t.process;
-    forwarder_.call_over(t);
+    t.call.end();
     guests_.remove_thread(tid);
     signals_.take_over_signals(p, tid);
     clones_.clone_lost_thread(tid);

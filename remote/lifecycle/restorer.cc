@@ -63,7 +63,7 @@ void Restorer::on_image(const ImageFrame& frame) {
         return session_.link_ended({fmt::format("home sent a second image for {}", r.pid.value), EPROTO});
     }
     if (r.is_exec) {
-        forwarder_.call_over(*t);
+        t->call.end();
         source_.stays_behind(*t->process);                       // it was to go home with its old program
     }
     r.body.assign(frame.image.begin(), frame.image.end());
@@ -388,7 +388,7 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
     p.rooms.reset(), p.going_ahead.reset();
     p.ids.reset();
     if (!r.arrives) p.ids = ids_of(r.image.auxv);
-    programs_.on_start(p, r.image, is_exec, r.arrives);
+    programs_.on_start(p, is_exec, r.arrives);
     if (r.arrives) p.arrival = arrival_of(r);
     restores_.erase(it);
     OMX_DEBUG("{}: {}", p.pid.value, p.arrival ? "has room" : "runs");

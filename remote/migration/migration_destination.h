@@ -64,7 +64,6 @@ public:
     bool sleep_broken_off(Thread&, user_regs_struct&);
     void take_early_expects();
     void forget_early_expect(HomePid);
-    bool receives_memory() const { return !filling_.empty(); }
 
 private:
     void on_peer_frame(Process&, const Frame&);

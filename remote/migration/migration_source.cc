@@ -328,7 +328,7 @@ void MigrationSource::ask_to_leave(Process& p) {
 // Home's answer to a call that its thread has left already. What follows from it here does so for who stays, too (stays.cc): a
 // descriptor number whose file has been closed, say, has another one's content next.
 void MigrationSource::answer_at_rest(Thread& t, const GuestCall& call, const ReplyHead& head) {
-    forwarder_.call_over(t);
+    t.call.end();
     if (head.result >= 0 && !head.restart) forwarder_.after_call(t, call, head.result);
     t.call.keep_reply(head);
 }
@@ -373,7 +373,7 @@ Status MigrationSource::send_home(Process& p) {
     if (p.frames_in_nodes_layout && !p.homing->dies_of) return fail("a signal handler has interrupted it while it used registers that only this node has");
     OMX_TRY(registry_.quiesce(p, p.homing->state));
     p.memory.through(through);                         // the thread that it was last reached by may have ended
-    restore_sites(guests_, p), put_gates_back(p);
+    restore_sites(guests_, p);
     for (pid_t tid : p.threads) settle_long_transfer(*guests_.thread(HomeTid(tid)));
     p.homing->monotonic = clocks_.monotonic(), p.homing->since = std::chrono::steady_clock::now();
     std::vector<HomeTid> threads(p.threads.begin(), p.threads.end());
@@ -424,9 +424,7 @@ static std::vector<AddressRange> not_missed(const GuestProcess& p) {
     auto leads_to = [&](const AddressRange& r, uint64_t at) { return r.start <= at && at < r.end; };
     std::vector<AddressRange> ranges;
     for (auto& r : p.ours)
-        if (leads_to(r, p.system_call) || leads_to(r, p.clocks) ||
-            (leads_to(r, OMX_ISLAND_BASE) && !p.island.handlers_return_to_it))
-            ranges.push_back(r);
+        if (leads_to(r, p.system_call) || leads_to(r, p.clocks) || leads_to(r, OMX_ISLAND_BASE)) ranges.push_back(r);
     return ranges;
 }
 

@@ -75,7 +75,6 @@ public:
     void cancel_exit_effects(Process&);
     // False if the link is full: it reports when it takes more.
     bool can_send_pages();
-    bool sends_memory() const { return !sending_.empty() || !ahead_.empty(); }
 
 private:
     void set_out(Process&, Homing);

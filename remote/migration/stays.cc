@@ -48,7 +48,7 @@ void MigrationSource::on_stays(const KillFrame& frame) {
     bool frozen = std::exchange(p->frozen, p->frozen || then);     // not an instruction of it may run before it is home
     for (pid_t tid : resting) {
         auto& t = *guests_.thread(HomeTid(tid));
-        forwarder_.call_over(t);
+        t.call.end();
         t.temporary_mask.reset(), t.lazy_mapping.reset();        // of calls that it makes again
         note_made_again(t, true);
         auto later = std::ssize(p->signals);

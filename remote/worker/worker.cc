@@ -20,7 +20,7 @@ Worker::Worker(WorkerSetup setup, Loop& loop, Link& link)
       contents_(link, std::move(setup_.cache), std::bind_front(&PieceReader::read_mapped, &pieces_)),
       lazy_files_(link, setup_.lazy_bytes, std::bind_front(&PieceReader::read_mapped, &pieces_)), shared_copies_(link) {
     // The order of their handlers: journals are replayed first, and one-way calls are flushed after the components that queue them.
-    enlist(registry_, journals_, clones_, files_, descriptors_, delegations_, fast_path_, remote_accesses_, destination_, one_way_,
+    enlist(registry_, journals_, files_, descriptors_, delegations_, fast_path_, remote_accesses_, destination_, one_way_,
            restorer_, mappings_, timekeeper_, masks_, metadata_, forwarder_, checkpoints_);
 }
 
@@ -41,9 +41,6 @@ Status Worker::run() {
     while (!session_.is_over()) {
         guests_.retired().free();
         source_.send_pages();
-        bool waits_for_home = forwarder_.awaits_replies();
-        auto frames = link_.counters().frames_in;
-        auto idle_since = Spinner::Clock::now();
         bool more = source_.send_ahead();
         destination_.take_early_expects();
         more |= destination_.fill_rooms();
@@ -52,11 +49,7 @@ Status Worker::run() {
         more |= source_.can_send_pages();
         one_way_.tell_in_time();
         setup_.tasks.publish(guests_.thread_count());
-        auto turn = loop_.run_once(more ? 0 : -1);
-        if (!turn) return std::unexpected(turn.error());
-        if (waits_for_home && link_.counters().frames_in != frames)
-            spinner_.slept(Spinner::Clock::now() - idle_since);
-        if (!more) OMX_TRY(spin_for_reply());
+        OMX_TRY(loop_.run_once(more ? 0 : -1));
     }
     end_everything();
     setup_.tasks.publish(0);
@@ -176,10 +169,9 @@ void Worker::on_clock(const ClockFrame& frame) {
     if (frame.asked && clocks_.settled())      // by the guests' clock when we asked, so that a late answer shows no lead
         absent_home_.on_clock(frame.asked, std::chrono::nanoseconds(frame.asked + clocks_.monotonic() - clocks_.now() - frame.monotonic));
     clocks_.heard(frame);
-    clock_asked_ = false;
     bool more = !clocks_.settled() && (clocks_.gap().samples() < kQuestionsAtFirst || !clocks_.may_settle());
     unsigned at_work = setup_.load ? std::max(1u, load_.runnable()) - 1 : 0;                  // but for us
-    if (more || !frame.asked) link_.send(FrameType::clock_ask, thread_cpu_microseconds(), ClockAsk{clocks_.now(), at_work}), clock_asked_ = more;
+    if (more || !frame.asked) link_.send(FrameType::clock_ask, thread_cpu_microseconds(), ClockAsk{clocks_.now(), at_work});
     OMX_DEBUG("home's clock is {} ns ahead, within {} ns", clocks_.gap().ahead(), clocks_.gap().uncertainty());
     if (clocks_.settled() || !clocks_.may_settle()) return;
     destination_.take_early_expects();
@@ -220,30 +212,6 @@ void Worker::on_side_door() {
         case Joins::peer_in: return peers_.on_incoming(std::move(taken.socket), taken.number);
         case Joins::other: case Joins::peer_out: case Joins::no_more: case Joins::memory_verdict: return;
     }
-}
-
-// While calls come in bursts home's answer is nearer than a sleep is short. With several guests' calls on their way there
-// is always something to be done: the loop does it, and is asked now and then, for others make calls meanwhile. Calls that
-// wait for something (a pipe's data, a child's end) don't count. Pages are sent by the loop alone.
-Status Worker::spin_for_reply() {
-    const unsigned looks_per_turn = guests_.several() ? 3 : 16;      // others may call meanwhile
-    Status fine;
-    while (fine && !session_.is_over() && !source_.sends_memory() && !destination_.receives_memory() && !families_.is_busy() &&
-           !snapshots_.has_any() && (clock_asked_ || forwarder_.awaits_one_short_reply())) {
-        auto frames = link_.counters().frames_in;
-        auto news = [&] {
-            if (spinner_.somebody_ran() || ++looks_ % looks_per_turn == 0) {
-                auto ran = loop_.run_once(0);
-                if (!ran) fine = std::unexpected(ran.error());
-                if (!ran || *ran) return true;
-            }
-            on_link();
-            return session_.is_over() || link_.counters().frames_in != frames;
-        };
-        if (spinner_.wait(news)) continue;
-        if (std::exchange(clock_asked_, false) || !forwarder_.note_last_call_is_long()) break;
-    }
-    return fine;
 }
 
 }  // namespace omx

@@ -3,7 +3,7 @@
 #pragma once
 #include <sys/syscall.h>
 
-#include "protocol/event/spin.h"
+#include "protocol/event/load.h"
 #include "remote/checkpoints/families/families.h"
 #include "remote/checkpoints/pages/checkpoint_source.h"
 #include "remote/files/cache/descriptor_calls.h"
@@ -53,7 +53,6 @@ private:
     void on_clock(const ClockFrame&);
     void end_everything();
     void on_side_door();
-    Status spin_for_reply();
     template <class Component, class Message>
     void dispatch(const Frame&, Component&, void (Component::*handler)(const Message&));
 
@@ -68,10 +67,7 @@ private:
     Guests guests_;
     GuestRegistry registry_;
     PageKeeper keeper_{loop_};
-    Spinner spinner_;
-    unsigned looks_ = 0;
     Load load_;
-    bool clock_asked_ = false;                // before the first guest: the sooner the answer comes, the more it says
 
     // Components refer to later ones, so no constructor may call another component.
     GuestInjector injector_{
@@ -120,14 +116,14 @@ private:
         {.forward = [this](auto& t, auto& args) { masks_.tell_mask(t), forwarder_.forward(t, 0, SYS_futex, args); },
          .bring_home = [this](auto& p, auto& reason) { source_.bring_home(p, reason, "futex"); },
          .resume_after_fault = [this](auto& t, auto& regs) { signals_.resume_after_fault(t, SIGBUS, regs); }}};
-    FastPath fast_path_{setup_, link_, guests_, one_way_, metadata_, masks_};
+    FastPath fast_path_{setup_, link_, guests_, one_way_, metadata_};
     Journals journals_{setup_, loop_, guests_, one_way_, delegations_, metadata_, descriptors_, files_, fast_path_};
-    SyscallForwarder forwarder_{setup_, loop_, link_, guests_, contents_, spinner_, injector_, session_, one_way_, delegations_,
-        timekeeper_, journals_, files_, mappings_, descriptors_, programs_, masks_, clones_, restorer_, stops_, source_};
-    SignalMasks masks_{setup_, link_, guests_, injector_, one_way_, forwarder_, clones_};
+    SyscallForwarder forwarder_{setup_, loop_, link_, guests_, contents_, injector_, session_, one_way_, delegations_,
+        timekeeper_, journals_, files_, mappings_, descriptors_, masks_, clones_, restorer_, stops_, source_};
+    SignalMasks masks_{link_, guests_, injector_, one_way_, forwarder_};
     SignalDelivery signals_{setup_, link_, guests_, injector_, session_, one_way_, delegations_, mappings_,
         remote_accesses_, fast_path_, forwarder_, masks_, clones_, restorer_, source_, destination_};
-    CloneQueue clones_{setup_, loop_, link_, guests_, families_, injector_, session_, one_way_, timekeeper_, descriptors_, mappings_,
+    CloneQueue clones_{setup_, link_, guests_, families_, injector_, session_, one_way_, timekeeper_, descriptors_, mappings_,
         forwarder_, masks_, signals_, restorer_, stops_, source_};
     Restorer restorer_{setup_, loop_, link_, guests_, families_, registry_, clocks_, contents_, lazy_files_, shared_copies_,
         injector_, session_, one_way_, timekeeper_, metadata_, programs_, mappings_, fast_path_, forwarder_, masks_, clones_,

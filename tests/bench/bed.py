@@ -80,11 +80,9 @@ def port_of(p):
 
 class Bed:
     """A node on one host, everything else on the other."""
-    def __init__(self, hosts, home_cpu=0, node_cpu=None, spin=None, without=()):
+    def __init__(self, hosts, home_cpu=0, node_cpu=None, without=()):
         self.hosts, self.home_cpu, self.node_cpu = hosts, home_cpu, (1 % CPUS if node_cpu is None else node_cpu)
         self.options, self.env = [f"--without={what}" for what in without], dict(os.environ)
-        if spin is not None:
-            self.env["OMXSUP_SPIN_US"] = str(spin)
 
     def __enter__(self):
         self.stack = contextlib.ExitStack()

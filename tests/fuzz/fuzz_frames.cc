@@ -2,8 +2,8 @@
 #include "protocol/security/hex.h"
 #include "remote/files/contents/cache_connection.h"
 #include "loader/os/cpu.h"
-#include "protocol/metadata/process_facts.h"
 #include "protocol/transport/link.h"
+#include "protocol/metadata/messages.h"
 #include "protocol/metadata/names.h"
 #include "tests/fuzz/mutate.h"
 #include <cstdio>
@@ -187,13 +187,6 @@ bool try_decoders(Random& random) {
     mutate(messages, random);
     accepted |= codec::for_each<cache::FromHome>(messages, [](const auto&) { return true; });
     accepted |= codec::for_each<cache::FromNode>(messages, [](const auto&) { return true; });
-    Bytes attachment;
-    cache::MemorySnapshot snapshot;
-    codec::append(attachment, snapshot);
-    mutate(attachment, random);
-    Reader attached(attachment);
-    codec::get(attached, snapshot);
-    accepted |= attached.finished();
     CpuFeatures node{}, home{};
     for (auto& word : node) word = static_cast<uint32_t>(nasty(random));
     if (!features_beyond(home, home).empty()) broken("a CPU has more than itself");

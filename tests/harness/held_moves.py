@@ -11,7 +11,7 @@ START = Point("call.post:access|call.post:openat", until="stop.interrupt|incomin
 MAIN = Point("call.post:getpgrp")
 # A guest makes it again after its first line. A pre-copy waits for the held thread, so the patience is limited.
 OFFER = dataclasses.replace(START, at=MAIN.at, patience_ms=1000)
-CALL_FROM_A_NODE = Point("call.post|call.direct")
+CALL_FROM_A_NODE = Point("call.post")
 PHASES_AT_HOME = ("incoming:dumping|relay:dumping", "frame:homecoming",
                   "incoming:transferring|relay:transferring|incoming:aborting",
                   "incoming:resuming|migration.commit|incoming:aborting")

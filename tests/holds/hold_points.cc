@@ -74,8 +74,6 @@ void HoldPoints::follow_ordering(const FlightEntry& entry) {
     switch (entry.event) {
         case FlightEvent::call_hold_reply:
             senders_.insert(entry.id);
-            [[fallthrough]];
-        case FlightEvent::call_direct:
             if (auto stop = thread_.stop_of(thread_.tid()); stop && is_signal(*stop)) release_reason_ = "ordering";
             return;
         case FlightEvent::call_answer:

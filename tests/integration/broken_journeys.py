@@ -113,7 +113,7 @@ def case_who_cannot_come_home_goes_on_where_it_is(ctx):
 
 
 def case_who_calls_without_pause_keeps_nobody_from_moving(ctx):
-    """Its supervisor looks for the next call instead of sleeping, and has commands to hear and pages to send all the same."""
+    """Its supervisor always has a call to serve, and has commands to hear and pages to send all the same."""
     script = """import os, sys, threading
 if os.fork() == 0:
     threading.Thread(target=lambda: (sys.stdin.read(), os._exit(0))).start()
@@ -123,7 +123,7 @@ memory = b"x" * (100 << 20)
 print(flush=True)
 os.wait()"""
     node = ctx.stage.node()
-    process = ctx.start(["env", "OMXSUP_SPIN_US=100000", ctx.stage.omxsup, "run", "--on=" + node.address, "--stats=/dev/null", "--",
+    process = ctx.start([ctx.stage.omxsup, "run", "--on=" + node.address, "--stats=/dev/null", "--",
                          "/usr/bin/python3", "-c", script])
     read_line(process.stdout.fileno(), ctx.stage.timeout_s)
     for place in "home", node.address, "home", node.address:

@@ -23,29 +23,6 @@ def compare(ctx, guest, plan, mode="remote"):
     return plan
 
 
-class MoveAtAClone(SingleMove):
-    """Notes whether the node gives the held clone back."""
-    is_given_back = False
-
-    def move(self, tracer, tid, point):
-        tracer.set(Point("call.give_back|call.answer:clone"), self._note)
-        return super().move(tracer, tid, point)
-
-    def _note(self, *_):
-        self.is_given_back = self.log[-1].endswith("call.give_back:clone")
-
-
-def case_a_move_waits_for_a_thread_that_was_given_back(ctx):
-    """The guest creates three threads, so the fourth clone is one that the node has asked for in advance."""
-    point = Point("call.post:clone", 4, until="incoming:resuming", patience_ms=300)
-    for _ in range(50):  # On a busy machine the threads can be too far apart to count as a burst.
-        plan = compare(ctx, "waits_after_a_burst", MoveAtAClone(point, "back"))
-        if plan.is_given_back or ctx.complaints:
-            break
-    ctx.expect(plan.is_given_back, "the hold point was never reached with a clone that was given back")
-    ctx.expect(plan.commits > 0, "it did not move")
-
-
 class CallBehindRooms(HeldMoves):
     """Holds the deputy that maps the rooms of a pre-copy until a blocking call is queued behind that work."""
     stdin = None

@@ -1,5 +1,4 @@
 """Cases of nice values, scheduling classes and CPUs: as home's kernel has a deputy, the node's has its guest."""
-import json
 import os
 import resource
 
@@ -139,19 +138,3 @@ def case_cpu_that_the_node_lacks(ctx):
     expect_on_node(ctx, shell.process, (0, "other", {first}), "pinned to a CPU that the node lacks")
     ctx.expect(os.sched_getaffinity(shell.process.pid) == {last}, "home has forgotten what was asked for")
     ctx.end(shell.process, b"")
-
-
-def case_io_priority_is_the_deputys(ctx):
-    """Home makes a guest's reads by itself only as long as the guest's I/O priority is its own."""
-    line = "{}; i=0; while [ $i -lt 20 ]; do i=$((i+1)); read line <> data; done"
-    by_supervisor = {}
-    with open(os.path.join(ctx.stage.work, "data"), "w") as f:
-        f.write("a\n")
-    ctx.stage.user.give(f.name)
-    for first in ":", "ionice -c 3 -p $$":
-        words = ctx.stage.words("remote", ["sh", "-c", line.format(first)])
-        words.insert(words.index("run") + 1, "--stats=stats")
-        ctx.expect(ctx.run(words)[0] == 0, f"{first}: failed")
-        with open(os.path.join(ctx.stage.work, "stats")) as f:
-            by_supervisor[first] = json.load(f)["run_by_supervisor"]
-    ctx.expect(by_supervisor.pop(":") >= 20 + by_supervisor.popitem()[1], "it didn't matter")

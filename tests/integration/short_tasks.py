@@ -97,13 +97,10 @@ def case_a_truncation_is_not_repeated_on_a_file_that_has_replaced_the_temporary_
         ctx.expect(in_work(ctx, "result").read_bytes() == b"valuable", f"the other data is gone: {err!r}")
 
 
-def case_the_node_answers_queries_about_limits_and_dev_null(ctx):
+def case_the_node_answers_queries_about_dev_null(ctx):
     code = """
 from os import fstat, isatty, lseek
-from resource import RLIMIT_STACK, getrlimit, setrlimit
-for size in 1 << 20, 2 << 20:
-    setrlimit(RLIMIT_STACK, (size, 4 << 20))
-    print({(getrlimit(RLIMIT_STACK), isatty(0), lseek(0, 5, 0)) for _ in range(500)}, fstat(0).st_rdev)"""
+print({(isatty(0), lseek(0, 5, 0)) for _ in range(1000)}, fstat(0).st_rdev)"""
     calls = stats_of(ctx, ["sh", "-c", 'exec python3 -Sc "$0" </dev/null', code])["calls"]
-    for name in "prlimit64", "ioctl", "lseek":
+    for name in "ioctl", "lseek":
         ctx.expect(calls[name]["forwarded"] < 500, f"{name}: {calls[name]}")

@@ -2,7 +2,6 @@
 #include <doctest/doctest.h>
 
 #include "remote/process/state/descriptor_table.h"
-#include "remote/process/state/mask_changes.h"
 
 using namespace omx;
 
@@ -60,20 +59,4 @@ TEST_CASE(
     CHECK_FALSE(parent.is_sole(0));
     CHECK_FALSE(parent.file(0)->offset);
     CHECK(parent.file(1)->offset == 0);
-}
-
-TEST_CASE("mask changes: only signals that are known not to be pending are unblocked without home") {
-    MaskChanges changes;
-    CHECK_FALSE(changes.change(1, 0, false, 0));
-    CHECK(changes.change(1, 3, false, 0));
-    CHECK(changes.is_unconfirmed());
-    CHECK_FALSE(changes.change(3, 0, true, 0));
-    CHECK(changes.change(3, 1, true, 0));
-    CHECK(changes.has_unblocked());
-    // Home may never have unblocked it.
-    CHECK(changes.change(1, 3, false, 1));
-    CHECK_FALSE(changes.change(3, 1, true, 1));
-    changes.on_reply();
-    changes.on_report({2});
-    CHECK(changes.change(3, 0, true, 2));
 }

@@ -1,7 +1,5 @@
 // Both backends must behave alike: every case runs with each.
 #include "protocol/event/alarm.h"
-#include "protocol/event/bell.h"
-#include "protocol/event/children.h"
 #include "protocol/event/loop.h"
 #include "protocol/base/unique_fd.h"
 #include <doctest/doctest.h>
@@ -377,66 +375,4 @@ TEST_CASE("loop: it says when a traced child stops, and when any ends") {
     while (ends == 1) with.turn(-1);
     CHECK(ends == 2);
     loop.unwatch_children();
-}
-
-TEST_CASE("bell: it rings for who stops or ends once it listens, and for who had before") {
-    BlockedChildSignals blocked;
-    auto bell = Bell::of_children();
-    if (!bell) {
-        MESSAGE("skipped: no io_uring that shows in memory that something has come");
-        return;
-    }
-    CHECK(bell->rang());                     // it doesn't listen: one has to ask
-    Child waits([] { pause(); });
-    for (int round = 0; round < 100; round++) {
-        bell->listen();
-        REQUIRE_FALSE(bell->rang());
-        bell->listen();                      // changes nothing
-        REQUIRE_FALSE(bell->rang());
-        Child ends([] {});
-        siginfo_t info;
-        REQUIRE(waitid(P_PID, static_cast<id_t>(ends.pid), &info, WEXITED | WNOWAIT) == 0);
-        REQUIRE(bell->rang());
-        bell->listen();                      // nobody has taken it
-        REQUIRE(bell->rang());
-        REQUIRE(waitpid(ends.pid, nullptr, 0) == ends.pid);
-        REQUIRE(bell->rang());               // until it listens again
-        forget_signals_of_children(signals_of_children().get());
-    }
-    kill(waits.pid, SIGKILL);
-    CHECK(waitpid(waits.pid, nullptr, 0) == waits.pid);
-}
-
-namespace {
-// In all rings of this process: taken by the kernel, and not completed.
-long requests_under_way() {
-    long requests = 0;
-    for (auto& file : std::filesystem::directory_iterator("/proc/self/fdinfo")) {
-        std::ifstream facts(file.path());
-        for (std::string name, value; facts >> name && std::getline(facts, value);)
-            requests += name == "SqHead:" ? std::stol(value) : name == "CqTail:" ? -std::stol(value) : 0;
-    }
-    return requests;
-}
-}  // namespace
-
-TEST_CASE("bell: news that is taken before it listens again leaves no request behind") {
-    BlockedChildSignals blocked;
-    auto bell = Bell::of_children();
-    if (!bell) {
-        MESSAGE("skipped: no io_uring that shows in memory that something has come");
-        return;
-    }
-    Child waits([] { pause(); });
-    bell->listen();
-    auto before = requests_under_way();
-    for (int round = 0; round < 20; round++) {
-        Child ends([] {});
-        REQUIRE(waitpid(ends.pid, nullptr, 0) == ends.pid);
-        forget_signals_of_children(signals_of_children().get());
-        bell->listen();
-    }
-    CHECK(requests_under_way() == before);
-    kill(waits.pid, SIGKILL);
-    CHECK(waitpid(waits.pid, nullptr, 0) == waits.pid);
 }

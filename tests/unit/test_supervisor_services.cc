@@ -33,18 +33,11 @@ DeputyProcess& add(ProcessTable& table, HomePid pid) {
 struct Services : LinkPair {
     JobSetup setup{.node_name = "there"};
     JobStats stats;
-    Spinner spinner;
     KeptFiles kept;
     ProcessTable table;
     SupervisorGroup group{{}, *loop, {}};
     JobReport report{setup, link, stats, group, table};
-    NodeSession session{setup,
-                        *loop,
-                        link,
-                        spinner,
-                        table,
-                        report,
-                        {.hear_link = [] { return false; }}};
+    NodeSession session{setup, *loop, link, table, report, {.hear_link = [] { return false; }}};
     OldCopies old_copies{link, session};
     FileServer files{link, stats, kept, table, session, JobLimits().files};
     SharedFiles shared{[](HomePid) { return true; }};

@@ -40,7 +40,6 @@ public:
 
     // In every turn of the loop.
     void tend();
-    [[nodiscard]] bool is_busy() const { return !members_.empty(); }
     // Must precede each choice of an id for a guest.
     void vacate(const NewIds&);
     // Returns false if there was none.

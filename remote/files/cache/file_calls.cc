@@ -8,7 +8,6 @@
 #include "protocol/base/dirents.h"
 #include "protocol/base/file_systems.h"
 #include "protocol/metadata/container_paths.h"
-#include "protocol/metadata/process_facts.h"
 #include "protocol/syscalls/judges.h"
 #include "remote/base/debug.h"
 #include "remote/files/cache/descriptor_calls.h"
@@ -54,7 +53,9 @@ bool is_empty_path(GuestThread& t, uint64_t address) {
 bool FileCalls::is_current(Thread& t, const OpenFile& file) {
     if (!file.cached || !file.cached->is_valid) return false;
     const auto& snapshot = file.cached->snapshot;
-    return snapshot ? guests_.may_use(*t.process, *snapshot) : guests_.may_use_names(t);
+    if (snapshot) return guests_.may_use(*t.process, *snapshot);
+    guests_.note_use_of_names(t);
+    return true;
 }
 
 CallOutcome FileCalls::open(Thread& t, const GuestCall& call, PinId pin) {

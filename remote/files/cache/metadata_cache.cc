@@ -78,10 +78,13 @@ MetadataCache::Lookup MetadataCache::look_up(Thread& t, uint32_t nr, const CallA
         return p.memory.write(GuestAddr(to), bytes) == bytes.size() ? Lookup{static_cast<int64_t>(result)} : Lookup();
     };
     auto directory = inner_path_of(*p.names_from);
-    if (auto bytes = directory.size() + 1; nr == SYS_getcwd && bytes > 1 && bytes <= args[1] && guests_.may_use_names(t))
+    if (auto bytes = directory.size() + 1; nr == SYS_getcwd && bytes > 1 && bytes <= args[1]) {
+        guests_.note_use_of_names(t);
         return given(args[0], std::as_bytes(std::span(directory.data(), bytes)), bytes);
+    }
     auto question = NameQuestion::of(nr, args);
-    if (!question || !guests_.may_use_names(t)) return {};
+    if (!question) return {};
+    guests_.note_use_of_names(t);
     auto path = path_at(p.memory, question->path);
     if (path.starts_with('/')) path.insert(0, p.names_root);
     auto found = names_.find(path, start_of(p, *question), question->follows);

@@ -3,26 +3,10 @@
 #include <sys/syscall.h>
 
 #include "protocol/metadata/container_paths.h"
-#include "protocol/metadata/process_facts.h"
 #include "remote/files/cache/cached_files.h"
 #include "remote/files/cache/metadata_cache.h"
 
 namespace omx {
-namespace {
-
-bool gives(const GuestProcess::StartFacts& facts, const GuestCall& call, ProcessMemory& guest) {
-    const auto& args = call.args;
-    const auto& memory = facts.memory;
-    if (call.nr == SYS_sysinfo) return memory.is_known && write_object(guest, args[0], memory.machine);
-    if (args[1] == RLIMIT_STACK) return write_object(guest, args[3], facts.stack);
-    const auto* limit = args[1] == RLIMIT_AS     ? &memory.address_space
-                        : args[1] == RLIMIT_DATA ? &memory.data
-                        : args[1] == RLIMIT_RSS  ? &memory.resident
-                                                 : nullptr;
-    return limit && memory.is_known && write_object(guest, args[3], *limit);
-}
-
-}  // namespace
 
 void ProgramStates::on_state(const cache::ProgramState& told) {
     constexpr size_t kMostWaiting = 4096;  // A refused image leaves its state behind.
@@ -49,14 +33,10 @@ void ProgramStates::take_descriptors(GuestProcess& p, const State& state, bool i
     if (!is_exec) p.descriptors->note_locks(may_read_file || !state.told.descriptor_limit);
 }
 
-void ProgramStates::on_start(GuestProcess& p, const Image& image, bool is_exec, bool arrives) {
+void ProgramStates::on_start(GuestProcess& p, bool is_exec, bool arrives) {
     auto entry = waiting_.extract(p.pid);
-    auto& leader = *guests_.thread(HomeTid(p.pid.value));
-    leader.mask_changes = {};
     p.may_tell = false;
-    p.start_facts.reset();
     p.knows = guests_.moments().now();
-    p.has_timers |= arrives;
     if (!entry || arrives) return p.descriptors->forget_all();
     const auto& state = entry.mapped();
     take_descriptors(p, state, is_exec);
@@ -65,30 +45,11 @@ void ProgramStates::on_start(GuestProcess& p, const Image& image, bool is_exec, 
     auto location = ToldLocation::decode(state.directory);
     p.names_root = location.root;
     if (state.told.uses_names) p.names_from = state.told.moves == metadata_.moves() ? location.directory : "";
-    if (state.told.has_no_pending_signal) leader.mask_changes.on_report(state.snapshot);
-    if (p.may_tell)
-        p.start_facts = {state.snapshot, {image.limits.stack_soft, image.limits.stack_hard}, state.told.memory};
 }
 
-bool ProgramStates::on_reply(GuestProcess& p, const GuestCall& call, View attachment) {
-    if (attachment.empty() || !cache::is_memory_query(call.nr, call.args)) return true;
-    Reader in(attachment);
-    cache::MemorySnapshot told;
-    codec::get(in, told);
-    if (!in.finished()) return false;
-    p.start_facts = {SnapshotTime{p.knows}, told.stack, told.memory};
-    return true;
-}
-
-std::optional<int64_t> ProgramStates::answer(GuestThread& t, const GuestCall& call) {
-    auto& p = *t.process;
+std::optional<int64_t> ProgramStates::answer(const GuestThread& t, const GuestCall& call) {
+    const auto& p = *t.process;
     if (!p.may_tell || p.frozen) return std::nullopt;
-    if (cache::is_memory_query(call.nr, call.args)) {
-        p.memory.through(t.tid);
-        bool is_given =
-            p.start_facts && guests_.may_use(p, p.start_facts->snapshot) && gives(*p.start_facts, call, p.memory);
-        return is_given ? std::optional(0) : std::nullopt;
-    }
     // posix_spawn sets the effective ids to what they mostly are already.
     if (p.ids && (call.nr == SYS_setresuid || call.nr == SYS_setresgid)) {
         auto given = [&](size_t index) { return static_cast<uint32_t>(call.args[index]); };

@@ -15,11 +15,9 @@ public:
 
     void on_state(const cache::ProgramState&);
     // The process is about to run a new program, or to go on after a migration.
-    void on_start(GuestProcess&, const Image&, bool is_exec, bool arrives);
-    // The result of a call that only asks for the process's ids or memory limits, if the node knows it.
-    std::optional<int64_t> answer(GuestThread&, const GuestCall&);
-    // Takes the snapshot that comes with the reply to a memory query. False if it is damaged.
-    static bool on_reply(GuestProcess&, const GuestCall&, View attachment);
+    void on_start(GuestProcess&, bool is_exec, bool arrives);
+    // The result of a call that only asks for the process's ids, if the node knows it.
+    static std::optional<int64_t> answer(const GuestThread&, const GuestCall&);
 
 private:
     struct State {

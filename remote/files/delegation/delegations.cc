@@ -82,9 +82,7 @@ Delegation* Delegations::find(HomePid pid, int fd) {
 // ---- calls ----
 
 bool Delegations::serves(Thread& t, const GuestCall& call) {
-    if (!t.mask_changes.is_unconfirmed() &&
-        (serve_exported(t, call) || try_to_serve(t, call) || prepare_long_read(t, call)))
-        return true;
+    if (serve_exported(t, call) || try_to_serve(t, call) || prepare_long_read(t, call)) return true;
     before_call(*t.process, call.nr, call.args);
     return false;
 }

@@ -18,7 +18,7 @@ namespace omx {
 // file that is no file's is /dev/zero: new memory.
 void GuestMappings::finish_mmap(Thread& t, const GuestCall& call, const Reply& reply) {
     if (reply.head.result < 0) {
-        forwarder_.call_over(t);
+        t.call.end();
         t.process->listener->answer(call.notification, reply.head.result);
         return;
     }
@@ -48,7 +48,7 @@ void GuestMappings::finish_mmap(Thread& t, const GuestCall& call, const Reply& r
 void GuestMappings::install_and_proceed(HomeTid tid, const GuestCall& call, Result<SharedFd> content) {
     auto t = guests_.thread(tid);
     if (!t || !t->call.awaits(call.id) || t->process->killed) return;
-    forwarder_.call_over(*t);
+    t->call.end();
     auto& p = *t->process;
     if (!content) return forwarder_.go_home_for(*t, call.notification, call.nr, call.args, content.error().what);
     if (p.folds_cpus && (call.args[2] & PROT_EXEC) && setup_.numbering->needs_real_numbers((*content)->get(), call.args[5], call.args[1]))

@@ -55,7 +55,7 @@ bool GuestMappings::may_be_lazy(const FileKey& key, bool program) {
 void GuestMappings::map_lazily(Thread& t, const GuestCall& call, const FileKey& key) {
     auto& p = *t.process;
     auto file = lazy_files_.open(key);
-    forwarder_.call_over(t);
+    t.call.end();
     if (!file) return forwarder_.lose(p, call.nr, call.args, file.error().what);
     t.lazy_mapping = {.args = call.args, .file = std::move(*file)};
     interrupt(t);

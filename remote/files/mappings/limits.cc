@@ -95,7 +95,7 @@ void GuestMappings::finish_lock(Thread& t, const GuestCall& call, const Reply& r
     Reader r(reply.attachment);
     auto most = r.get<uint64_t>();
     if (!r.finished()) return session_.link_ended({"home's answer to mlock makes no sense", EPROTO});
-    forwarder_.call_over(t);
+    t.call.end();
     if (locks_absent_pages(*t.process, call.nr, call.args))
         return forwarder_.go_home_for(t, call.notification, call.nr, call.args, "it locks memory that is not all on the node");
     auto pid = t.process->pid;

@@ -61,7 +61,7 @@ void GuestMappings::map_shared(Thread& t, const GuestCall& call, const FileKey& 
         tick_for_shared(kSoonestMs);
         if (!thread->process->homing) return install_and_proceed(tid, call, content);
         thread->maps_shared = 0;                             // it leaves with those who share with it now; this would be one more
-        forwarder_.call_over(*thread);
+        thread->call.end();
         thread->process->listener->answer(call.notification, -abi::kErestartNoIntr);
     });
 }

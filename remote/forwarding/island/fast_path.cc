@@ -9,7 +9,6 @@
 #include "remote/base/debug.h"
 #include "remote/files/cache/metadata_cache.h"
 #include "remote/forwarding/island/site_rewriting.h"
-#include "remote/forwarding/signals/signal_masks.h"
 #include "remote/links/home/one_way_calls.h"
 #include "remote/process/records/guest_registry.h"
 #include "remote/process/records/worker_setup.h"
@@ -46,7 +45,6 @@ void FastPath::heat_site(Thread& t) {
 // Our interrupt has stopped it.
 void FastPath::on_stop(Thread& t) {
     if (auto site = std::exchange(t.site_to_rewrite, 0)) rewrite_site(guests_, t, site);
-    if (std::exchange(t.builds_gates, false)) masks_.build_gates(t);
     one_way_.tell_signals_are_here(*t.process);
 }
 

@@ -8,7 +8,6 @@ namespace omx {
 class GuestRegistry;
 class MetadataCache;
 class OneWayCalls;
-class SignalMasks;
 struct WorkerSetup;
 
 class FastPath {
@@ -16,9 +15,8 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    FastPath(const WorkerSetup& setup, Link& link, Guests& guests, OneWayCalls& one_way, MetadataCache& metadata,
-             SignalMasks& masks)
-        : setup_(setup), link_(link), guests_(guests), one_way_(one_way), metadata_(metadata), masks_(masks) {}
+    FastPath(const WorkerSetup& setup, Link& link, Guests& guests, OneWayCalls& one_way, MetadataCache& metadata)
+        : setup_(setup), link_(link), guests_(guests), one_way_(one_way), metadata_(metadata) {}
 
     void join(GuestRegistry&);
     Status prepare();
@@ -38,7 +36,6 @@ private:
     Guests& guests_;
     OneWayCalls& one_way_;
     MetadataCache& metadata_;
-    SignalMasks& masks_;
 
     UniqueFd island_code_, island_news_;  // Every guest maps these.
     omx_news* news_ = nullptr;            // The worker's mapping of island_news_.

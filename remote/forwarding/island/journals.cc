@@ -152,8 +152,7 @@ void Journals::lend_delegated(Process& p, Borrower& borrower, omx_loan& loan, co
 
 void Journals::open(Thread& t, Borrower& borrower, const GuestCall& answered) {
     auto& p = *t.process;
-    if (!borrower.is_connected || recording_.contains(p.pid) || t.mask_changes.has_unblocked() || !may_borrow(p))
-        return;
+    if (!borrower.is_connected || recording_.contains(p.pid) || !may_borrow(p)) return;
     close(p.pid);
     borrower.has_lost_file |= p.installed->contains(OMX_JOURNAL_FD);
     if (p.threads.size() == 1 && !borrower.knows_its_thread) borrower.knows_its_thread = name_sole_thread(t, t.own_id);
@@ -167,7 +166,7 @@ void Journals::open(Thread& t, Borrower& borrower, const GuestCall& answered) {
             const auto* file = p.descriptors->file(fd);
             if (file && file->is_pinned)
                 lend_pinned(p, borrower, loan, may_close);
-            else if (!t.mask_changes.is_unconfirmed())
+            else
                 lend_delegated(p, borrower, loan, answered);
             loans.count += loan.may != 0;
         }

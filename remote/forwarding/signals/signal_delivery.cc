@@ -293,11 +293,9 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
         tracee::set_registers(t.tid, regs);
     p.memory.through(t.tid);
     if (from_home && end_rest_call(regs, p.vdsos.ours.start, p.memory)) tracee::set_registers(t.tid, regs);
-    if (p.island.is_mapped && !p.island.handlers_return_to_it) p.island.handlers_return_to_it = in_gates(regs.rip);
     if (mask) {
         hide_stub_from_handler(t, regs);
         t.mask = *mask;
-        masks_.weigh_gates(p);
         return injector_.resume(t, {PTRACE_CONT, signal});
     }
     // A step into a handler ends before its first instruction. Without one it might end behind a call and other stops, and kill.
@@ -381,7 +379,6 @@ void SignalDelivery::on_handler_entered(Thread& t, int signal) {
         if (entered && known->second.action.flags & SA_RESETHAND) masks_.use_up_handler(t, signal);
         else known->second.seen = entered;
     }
-    masks_.weigh_gates(*t.process);
     if (!t.more_signals || !masks_.asks_for_next_signal(t)) injector_.resume(t);
 }
 
@@ -395,8 +392,7 @@ void SignalDelivery::on_sigreturn(Thread& t) {
     memory.through(t.tid);
     if (memory.read(at, std::as_writable_bytes(std::span(&mask, 1))) != sizeof mask) return injector_.resume(t);   // it will die
     t.mask = mask & ~kNeverBlocked;
-    masks_.weigh_gates(*t.process);
-    if (t.mask == t.mask_at_home || masks_.tells_mask(t, t.mask)) return finish_sigreturn(t);
+    if (t.mask == t.mask_at_home) return finish_sigreturn(t);
     forwarder_.forward(t, 0, SYS_rt_sigprocmask, {SIG_SETMASK, at.value, 0, sizeof mask});
 }
 
@@ -433,8 +429,7 @@ void SignalDelivery::resume_after_fault(Thread& t, int signal, const user_regs_s
     if (!tracee::signal_mask(t.tid, mask)) return;
     auto handler = p.handlers.find(signal);
     bool has_lost_handler = handler != p.handlers.end() && !(TaskStatus(t.tid).mask("SigCgt") & bit(signal));
-    bool blocks_all_others = std::popcount(mask) >= 56;           // perhaps by a gate, of which we hear nothing
-    if ((t.mask & bit(signal)) || (has_lost_handler && blocks_all_others)) mask |= bit(signal);
+    mask |= t.mask & bit(signal);
     auto go_on = [this, regs, mask](Thread& thread) {
         tracee::set_registers(thread.tid, regs);
         tracee::set_signal_mask(thread.tid, mask);

@@ -5,27 +5,18 @@
 
 namespace omx {
 
-class CloneQueue;
 class GuestInjector;
 class GuestRegistry;
 class OneWayCalls;
 class SyscallForwarder;
-struct WorkerSetup;
 
 class SignalMasks {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    SignalMasks(const WorkerSetup& setup, Link& link, Guests& guests, GuestInjector& injector, OneWayCalls& one_way,
-                SyscallForwarder& forwarder, CloneQueue& clones)
-        : setup_(setup),
-          link_(link),
-          guests_(guests),
-          injector_(injector),
-          one_way_(one_way),
-          forwarder_(forwarder),
-          clones_(clones) {}
+    SignalMasks(Link& link, Guests& guests, GuestInjector& injector, OneWayCalls& one_way, SyscallForwarder& forwarder)
+        : link_(link), guests_(guests), injector_(injector), one_way_(one_way), forwarder_(forwarder) {}
 
     void join(GuestRegistry&);
     void use_up_handler(Thread&, int signal);
@@ -34,27 +25,19 @@ public:
     void on_next_signal(Thread&, const Reply&);
     bool hands_back(Thread&, int status);
     void tell_mask(Thread&);
-    bool tells_mask(Thread&, uint64_t mask);
-    bool tells_mask_call(Thread&, const CallArgs&);
     bool tells_action(Thread&, const CallArgs&);
-    void follow_mask(Thread&, const CallArgs&);
-    void weigh_gates(Process&);
-    void note_mask_call(Thread&);
-    void build_gates(Thread&);
 
 private:
-    bool may_tell_masks(const Thread&) const;
     bool tell_action(Thread&, int signal, const SignalAction&, bool used_up = false);
 
-    const WorkerSetup& setup_;
     Link& link_;
     Guests& guests_;
     GuestInjector& injector_;
     OneWayCalls& one_way_;
     SyscallForwarder& forwarder_;
-    CloneQueue& clones_;
 };
 
+void follow_mask(GuestThread&, const CallArgs&);
 void note_handler(GuestThread&, const CallArgs&);
 void note_handlers(GuestProcess&, const Image&);
 void report_handlers(const GuestProcess&, Image&);
@@ -66,7 +49,5 @@ void begin_handing_back(GuestThread&, uint64_t wanted);
 bool hides_from_signals(const GuestThread&);
 bool action_stays(GuestThread&, const CallArgs&);
 bool mask_stays_here(GuestThread&, const CallArgs&);
-void note_first_call(GuestThread&);
-void put_gates_back(GuestProcess&);
 
 }  // namespace omx

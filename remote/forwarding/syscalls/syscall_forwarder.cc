@@ -62,33 +62,11 @@ std::string describe(uint32_t nr, const CallArgs& args) {
 
 }  // namespace
 
-uint64_t SyscallForwarder::new_call_id(HomeTid tid) { return ++last_call_ << 32 | static_cast<uint32_t>(tid.value); }
-
 void SyscallForwarder::on_listener(Listener& l) {
     if (auto call = l.receive()) return on_call(l, *call);
     // The last task under it is on its way out and will be reaped soon. Until then a listener never stops being
     // readable, and looking at it again and again would keep just that task from its CPU.
     if (l.over()) loop_.unwatch_readable(l.fd());
-}
-
-bool SyscallForwarder::note_last_call_is_long() {
-    auto t = guests_.thread(last_caller_);
-    if (!t || !t->call.mark_long()) return false;
-    long_calls_++;
-    return true;
-}
-
-// A wait for a child, say: its caller's next answer isn't one that another guest's call would have to share us with.
-void SyscallForwarder::note_long_calls() {
-    constexpr auto kOften = std::chrono::milliseconds(1);
-    auto now = std::chrono::steady_clock::now();
-    if (calls_on_the_way_ == long_calls_ || now - long_calls_noted_ < kOften) return;
-    long_calls_noted_ = now;
-    for (auto& [pid, p] : guests_.processes())
-        for (pid_t tid : p->threads) {
-            auto& call = guests_.thread(HomeTid(tid))->call;
-            if (now - call.current().since >= spinner_.budget()) long_calls_ += call.mark_long();
-        }
 }
 
 void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
@@ -136,15 +114,12 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
         return;
     }
     if (nr == SYS_rseq || nr == SYS_getcpu) return begin_cpu_number_call(t, notification, nr, args);
-    if (t.made_by) note_first_call(t);
     GuestCall call{.notification = notification, .nr = nr, .args = args};
     if (signal_comes_first(t, call)) return interrupt_call(t, call, restart_of_not_begun(t, nr, args));
     if (nr == SYS_rt_sigprocmask && mask_stays_here(t, args)) {
-        masks_.note_mask_call(t);
         t.process->listener->proceed(notification);
         return;
     }
-    if (nr == SYS_rt_sigprocmask && masks_.tells_mask_call(t, args)) return void(t.process->listener->proceed(notification));
     if (nr == SYS_rt_sigaction && action_stays(t, args)) {
         t.process->listener->proceed(notification);
         return;
@@ -153,7 +128,7 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
         t.process->listener->proceed(notification);
         return;
     }
-    if (auto id = programs_.answer(t, call)) {
+    if (auto id = ProgramStates::answer(t, call)) {
         one_way_.count_lookups(nr);
         t.process->listener->answer(notification, *id);
         return;
@@ -224,7 +199,6 @@ void SyscallForwarder::begin_life_call(Thread& t, uint64_t notification, uint32_
     bool ends_process = nr == SYS_exit_group || (nr == SYS_exit && alone);
     // The end of a process is native: home hears of it when nothing of the guest runs any more (F11). One thread of
     // several is told without waiting: whatever its joiner does at home comes behind that, and home lets it end first.
-    if (nr == SYS_exit && clones_.last_thread_maker() == t.tid) clones_.give_back_next_thread();
     if (nr == SYS_exit && !ends_process) one_way_.tell_later({t.tid, SYS_exit, {args[0]}});
     if (nr == SYS_exit || ends_process) { t.process->listener->proceed(notification); return; }
     forward(t, notification, nr, args);
@@ -248,10 +222,8 @@ bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, co
     if (!both || nr != SYS_lseek) delegations_.before_call(*t.process, nr, args);       // that one is their own
     if (changes_view_of_names(nr)) t.process->names_from.reset();
     descriptors_.before_forwarding(t, nr, args);
-    t.process->has_timers |= nr == SYS_alarm || nr == SYS_setitimer || nr == SYS_getitimer || nr == SYS_timer_create;
     if (changed_by(nr) == Changes::rights || nr == SYS_unshare) t.process->ids.reset();
     if (one_way_.has_more_to_tell()) together.emplace(link_);
-    if (clones_.last_thread_maker() != HomeTid() && nr != SYS_clone) clones_.give_back_next_thread();
     one_way_.tell_the_rest();
     auto& memory = t.process->memory;
     memory.through(t.tid);
@@ -271,15 +243,13 @@ bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, co
         return false;
     }
     mappings_.tell_stores(*t.process, nr, args);
-    note_long_calls();
-    t.call.send({.id = new_call_id(t.tid), .notification = notification, .nr = nr, .both = both, .args = args,
+    const uint64_t id = ++last_call_ << 32 | static_cast<uint32_t>(t.tid.value);
+    t.call.send({.id = id, .notification = notification, .nr = nr, .both = both, .args = args,
                  .since = std::chrono::steady_clock::now()});
-    if (waits_for_children(nr, args)) long_calls_ += t.call.mark_long();        // they run meanwhile
-    note_call_sent(t.tid);
     if (nr != SYS_clock_gettime) t.process->cpu.calls++;
     t.wanted_limit = wanted_limit(t, nr, args);
     delegations_.ask(t);
-    link_.give(FrameType::call, t.call.current().id, scratch_);
+    link_.give(FrameType::call, id, scratch_);
     return true;
 }
 
@@ -299,29 +269,20 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     OMX_DEBUG("{}: {} = {} (restart {})", t->tid.value, call_name(call.nr), reply->head.result, reply->head.restart);
     busy_polls_.on_reply(*t, reply->head);
     t->process->knows = guests_.moments().now();
-    if (!reply->head.restart) t->told = 0, t->mask_changes.on_reply();
-    if (reply->head.has_no_pending_signal && !t->process->homing) t->mask_changes.on_report({t->process->knows});
+    if (!reply->head.restart) t->told = 0;
     if (!files_.on_reply(*t, call, *reply))
         return session_.link_ended({"what home sent about a file makes no sense", EPROTO});
-    if (!reply->head.restart && !ProgramStates::on_reply(*t->process, call, reply->attachment))
-        return session_.link_ended({"what home sent about memory limits makes no sense", EPROTO});
     if (reply->head.restart == kComeHome && call.nr != SYS_futex) return come_home(*t, call, reply->attachment);
     if (t->call.was_left()) return source_.answer_at_rest(*t, call, reply->head);
     bool refused = reply->head.result < 0 || reply->head.restart;
     if (!refused && locks_memory(call.nr, call.args)) return mappings_.finish_lock(*t, call, *reply);
     if (call.nr == SYS_mmap && call.notification && !reply->head.restart) return mappings_.finish_mmap(*t, call, *reply);
     if (changes_view_of_names(call.nr)) t->process->names_from.reset();           // home may have told of it while it was on its way
-    call_over(*t);
+    t->call.end();
     if (delegations_.on_reply(*t, call, reply->head)) return;
     mappings_.look_at_shared();
     if (call.notification) finish_call(*t, call, *reply);
     else stops_.held_reply(*t, call, *reply);
-}
-
-void SyscallForwarder::call_over(Thread& t) {
-    auto call = t.call.end();
-    if (call.id) calls_on_the_way_--;
-    if (call.is_long) long_calls_--;
 }
 
 void SyscallForwarder::finish_call(Thread& t, const GuestCall& call, const Reply& reply) {
@@ -346,7 +307,7 @@ void SyscallForwarder::finish_call(Thread& t, const GuestCall& call, const Reply
 // What is to be done here when home's half of a call has succeeded.
 void SyscallForwarder::after_call(Thread& t, const GuestCall& call, int64_t result) {
     switch (call.nr) {
-        case SYS_rt_sigprocmask: return masks_.follow_mask(t, call.args);
+        case SYS_rt_sigprocmask: return follow_mask(t, call.args);
         case SYS_rt_sigaction: return note_handler(t, call.args);
         case SYS_rt_sigpending: return note_pending_call(t, call);
         case SYS_signalfd: case SYS_signalfd4: note_pending_call(t, call); [[fallthrough]];
@@ -369,7 +330,7 @@ void SyscallForwarder::go_home_for(Thread& t, uint64_t notification, uint32_t nr
 
 // Home knows better than the table that a call can only be made there.
 void SyscallForwarder::come_home(Thread& t, const GuestCall& call, View reason) {
-    call_over(t);
+    t.call.end();
     go_home_for(t, call.notification, call.nr, call.args,
                 std::string_view(reinterpret_cast<const char*>(reason.data()), reason.size()));
 }
@@ -384,7 +345,7 @@ void SyscallForwarder::lose(Process& p, uint32_t nr, const CallArgs& args, std::
 
 void SyscallForwarder::join(GuestRegistry& registry) {
     registry.add({.forget = [this](Process& p, ProgramEnd) {
-        for (pid_t tid : p.threads) call_over(*guests_.thread(HomeTid(tid)));
+        for (pid_t tid : p.threads) guests_.thread(HomeTid(tid))->call.end();
         busy_polls_.forget(p.pid);
     }});
 }

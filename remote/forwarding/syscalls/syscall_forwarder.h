@@ -1,7 +1,6 @@
 // Takes a guest's trapped call, decides where it runs, sends it home and applies the reply. It owns the counts of calls
 // in flight. It may call the services and the other core components.
 #pragma once
-#include "protocol/event/spin.h"
 #include "remote/forwarding/syscalls/busy_polls.h"
 #include "remote/process/records/guest.h"
 
@@ -19,7 +18,6 @@ class HomeSession;
 class Journals;
 class MigrationSource;
 class OneWayCalls;
-class ProgramStates;
 class Restorer;
 class SignalMasks;
 class Timekeeper;
@@ -31,16 +29,15 @@ public:
     using Process = GuestProcess;
 
     SyscallForwarder(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Contents& contents,
-                     Spinner& spinner, GuestInjector& injector, HomeSession& session, OneWayCalls& one_way,
-                     Delegations& delegations, Timekeeper& timekeeper, Journals& journals, FileCalls& files,
-                     GuestMappings& mappings, DescriptorCalls& descriptors, ProgramStates& programs, SignalMasks& masks,
-                     CloneQueue& clones, Restorer& restorer, GuestStops& stops, MigrationSource& source)
+                     GuestInjector& injector, HomeSession& session, OneWayCalls& one_way, Delegations& delegations,
+                     Timekeeper& timekeeper, Journals& journals, FileCalls& files, GuestMappings& mappings,
+                     DescriptorCalls& descriptors, SignalMasks& masks, CloneQueue& clones, Restorer& restorer,
+                     GuestStops& stops, MigrationSource& source)
         : setup_(setup),
           loop_(loop),
           link_(link),
           guests_(guests),
           contents_(contents),
-          spinner_(spinner),
           injector_(injector),
           session_(session),
           one_way_(one_way),
@@ -50,7 +47,6 @@ public:
           files_(files),
           mappings_(mappings),
           descriptors_(descriptors),
-          programs_(programs),
           masks_(masks),
           clones_(clones),
           restorer_(restorer),
@@ -60,23 +56,15 @@ public:
     void join(GuestRegistry&);
     void on_listener(Listener&);
     void on_call(Listener&, const seccomp_notif&);
-    void call_over(Thread&);
     bool forward(Thread&, uint64_t notification, uint32_t nr, const CallArgs&, bool both = false);
     bool begins_long_transfer(Thread&, const GuestCall&);
     void transfer_piece(Thread&, uint64_t notification);
     void on_reply(uint64_t id, View body);
     void lose(Process&, uint32_t nr, const CallArgs&, std::string_view why);
     void go_home_for(Thread&, uint64_t notification, uint32_t nr, const CallArgs&, std::string_view why);
-    uint64_t new_call_id(HomeTid);
     void after_call(Thread&, const GuestCall&, int64_t result);
-    // False if that call is over, or known to be long already.
-    bool note_last_call_is_long();
-    void note_call_sent(HomeTid caller) { calls_on_the_way_++, last_caller_ = caller; }
-    bool awaits_replies() const { return calls_on_the_way_ > 0; }
-    bool awaits_one_short_reply() const { return calls_on_the_way_ - long_calls_ == 1; }
 
 private:
-    void note_long_calls();
     void begin_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     void begin_cpu_number_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     void begin_ethtool_call(Thread&, GuestCall);
@@ -95,7 +83,6 @@ private:
     Link& link_;
     Guests& guests_;
     Contents& contents_;
-    Spinner& spinner_;
     GuestInjector& injector_;
     HomeSession& session_;
     OneWayCalls& one_way_;
@@ -105,7 +92,6 @@ private:
     FileCalls& files_;
     GuestMappings& mappings_;
     DescriptorCalls& descriptors_;
-    ProgramStates& programs_;
     SignalMasks& masks_;
     CloneQueue& clones_;
     Restorer& restorer_;
@@ -114,9 +100,6 @@ private:
 
     BusyPolls busy_polls_{guests_};
     uint64_t last_call_ = 0;
-    uint64_t calls_on_the_way_ = 0, long_calls_ = 0;  // Long calls count in both.
-    std::chrono::steady_clock::time_point long_calls_noted_{};
-    HomeTid last_caller_;
     Bytes scratch_;
 };
 

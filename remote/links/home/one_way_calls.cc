@@ -62,15 +62,6 @@ void OneWayCalls::tell_latest(OneWayCall call) {
     tell_later(std::move(call));
 }
 
-bool OneWayCalls::tell_mask(HomeTid tid, uint64_t mask) {
-    auto last =
-        std::find_if(calls_to_tell_.rbegin(), calls_to_tell_.rend(), [&](auto& each) { return each.tid == tid; });
-    bool replaces = last != calls_to_tell_.rend() && last->nr == SYS_rt_sigprocmask;
-    if (replaces) calls_to_tell_.erase(std::prev(last.base()));
-    tell_later({tid, SYS_rt_sigprocmask, {SIG_SETMASK, 0, 0, sizeof mask, 0, mask}});
-    return !replaces;
-}
-
 void OneWayCalls::tell_message(const cache::FromNode& message) {
     if (calls_to_tell_.empty() || calls_to_tell_.back().nr != kCacheMessages)
         tell_later({.nr = kCacheMessages, .args = {}, .patience = OneWayCall::kPatienceOfOpens});

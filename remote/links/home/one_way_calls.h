@@ -44,8 +44,6 @@ public:
     void tell_later(OneWayCall call) { calls_to_tell_.push_back(std::move(call)); }
     // For a call that sets a file's offset or flags, which makes an earlier one of its kind needless.
     void tell_latest(OneWayCall);
-    // False if the thread's previous mask was still waiting, and has been replaced.
-    bool tell_mask(HomeTid, uint64_t mask);
     void tell_message(const cache::FromNode&);
     // Takes back the open of a file that is being closed, with all calls on it. False if home has to see both.
     std::optional<PinId> cancel_open(uint64_t subject);

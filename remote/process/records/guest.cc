@@ -98,11 +98,6 @@ bool Guests::may_use(GuestProcess& p, const SnapshotTime& snapshot) {
     return std::max(p.knows, p.island.looks_up ? moments_.of_names() : 0) <= snapshot.moment && is_alone(p);
 }
 
-bool Guests::may_use_names(GuestThread& t) {
-    auto& knows = t.process->knows;
-    if (t.mask_changes.has_unblocked() && moments_.of_names() > knows) return false;
-    knows = std::max(knows, moments_.of_names());
-    return true;
-}
+void Guests::note_use_of_names(GuestThread& t) { t.process->knows = std::max(t.process->knows, moments_.of_names()); }
 
 }  // namespace omx

@@ -13,7 +13,7 @@
 #include "remote/process/records/arrivals.h"
 #include "remote/process/state/cpu_timers.h"
 #include "remote/process/state/descriptor_table.h"
-#include "remote/process/state/mask_changes.h"
+#include "remote/process/state/snapshot.h"
 #include "remote/base/guest_clocks.h"
 #include "remote/process/records/guest_process_memory.h"
 #include "remote/files/contents/contents.h"
@@ -91,7 +91,6 @@ struct GuestThread {
     size_t told = 0;                             // calls that it hasn't waited for since its last reply
     uint64_t timed_ns = 0;                       // the CPU time at which it got its last signal of setitimer's timers
     bool exiting = false;                        // has called exit; nothing of its code runs any more
-    bool clones_unseen = false;                  // it doesn't stop behind one: see quick_threads.cc
     std::optional<InjectedCall> injected;
     std::optional<LazyMapping> lazy_mapping;
     uint64_t maps_shared = 0;                    // the shared file that its mmap, which it has been let do, maps
@@ -103,11 +102,8 @@ struct GuestThread {
     GuestAddr mask_address;                      // where the guest has that mask
     uint64_t call_site = 0;                      // behind the system call instruction of its last notified call
     uint64_t site_to_rewrite = 0;                // at its next stop: see fast_path.cc
-    uint64_t made_by = 0;                        // behind the clone that made it, until its first call
-    bool builds_gates = false;                   // at its next stop: see signal_masks.cc
     std::optional<MaskedCall> masked_call;       // what it was before it was turned into rt_sigsuspend
     uint64_t mask = 0, mask_at_home = 0;         // blocked signals here, and as home was told
-    MaskChanges mask_changes;
     bool more_signals = false;                   // home blocks others until the one that it has sent has its handler: see pending.cc
     bool has_signal_to_take() const;             // one that has been sent to it here, and that its mask lets through
     uint64_t to_hand_back = 0;                   // signals, at its next stop
@@ -167,13 +163,6 @@ struct GuestProcess {
     bool may_share = false;                      // anonymous memory, with a process that it has forked or that has forked it
     std::vector<Bytes> pongs;                    // home waits for these: held back until it has stopped for its signal
     Moment knows = 0;                            // the latest of which it may have heard
-    struct StartFacts {
-        SnapshotTime snapshot;
-        rlimit stack;
-        cache::MemoryFacts memory;
-    };
-    std::optional<StartFacts> start_facts;
-    bool has_timers = false;                     // it may know by the clock that a signal is pending
     bool may_tell = false;                       // home needn't be asked for what it only has to know
     // Who it is, as programs ask for it: user, effective user, group, effective group. Nobody else can change that.
     std::optional<std::array<uint32_t, 4>> ids;
@@ -254,10 +243,9 @@ public:
     LateChanges& late_changes() { return late_changes_; }
     // Whether the process cannot know of anything that is newer than the snapshot.
     bool may_use(GuestProcess&, const SnapshotTime&);
-    // Whether the thread may be answered from what home watches. From then on it knows that.
-    bool may_use_names(GuestThread&);
+    // The thread is answered from what home watches, and knows that from then on.
+    void note_use_of_names(GuestThread&);
     bool empty() const { return processes_.empty(); }
-    bool several() const { return threads_.size() > 1; }
     size_t thread_count() const { return threads_.size(); }
     const auto& processes() const { return processes_; }
 

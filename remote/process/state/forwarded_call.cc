@@ -17,8 +17,6 @@ void ForwardedCall::send(const GuestCall& call) {
     record_event(FlightEvent::guest_forward, tid_.value, call.nr);
 }
 
-bool ForwardedCall::mark_long() { return is_pending() && !std::exchange(current_.is_long, true); }
-
 bool ForwardedCall::may_be_left() const {
     return is_pending() && current_.notification != 0 && !current_.both && !has_two_halves(current_.nr, current_.args);
 }

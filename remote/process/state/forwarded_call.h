@@ -17,7 +17,6 @@ struct GuestCall {
     bool both = false;  // The node's kernel runs it too, after home's.
     CallArgs args{};
     std::chrono::steady_clock::time_point since{};  // When it was sent.
-    bool is_long = false;                           // Its reply takes longer than most do.
     bool before_handler = false;                    // The worker makes it, to ask home for the next signal.
 };
 
@@ -26,8 +25,6 @@ public:
     explicit ForwardedCall(HomeTid tid) : tid_(tid) {}
 
     void send(const GuestCall&);
-    // False if no call is pending, or it is marked already.
-    bool mark_long();
     void mark_before_handler() { current_.before_handler = true; }
     // The thread leaves the call to migrate, and home goes on with it.
     void leave();

@@ -6,7 +6,6 @@
 #include <vector>
 
 #include "remote/process/state/island_state.h"
-#include "remote/process/traps/mask_gates.h"
 
 namespace omx {
 
@@ -14,19 +13,16 @@ struct GuestIsland {
     static constexpr unsigned kNever = ~0U;
 
     bool is_mapped = false;
-    bool handlers_return_to_it = false;  // A handler may have interrupted a call in a gate.
-    bool has_journal_file = false;       // Its own or its parent's.
-    bool looks_up = false;               // It answers lookups from the name board.
-    unsigned served = 0;                 // The calls that the worker has answered in its place.
+    bool has_journal_file = false;  // Its own or its parent's.
+    bool looks_up = false;          // It answers lookups from the name board.
+    unsigned served = 0;            // The calls that the worker has answered in its place.
     std::vector<CallSite> sites;
     std::map<uint64_t, unsigned> heat;  // The calls at each other site, or kNever if it cannot be rewritten.
     std::set<int> overtaken;            // Threads that may stand inside a rewritten site at their next stop.
-    Gates gates;
 
     [[nodiscard]] GuestIsland of_child() const {
-        GuestIsland copy{is_mapped, handlers_return_to_it, has_journal_file};
-        copy.sites = sites, copy.gates = gates;
-        copy.gates.open = false;
+        GuestIsland copy{is_mapped, has_journal_file};
+        copy.sites = sites;
         return copy;
     }
 };

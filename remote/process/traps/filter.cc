@@ -76,7 +76,7 @@ void add_calls_from(FilterProgram& program, std::initializer_list<uint32_t> numb
     });
 }
 
-// The island's gates set signal masks, its code maps and reads the worker's file, and the runner maps files for an image and sets up its process; nobody
+// The island's code maps and reads the worker's file, and the runner maps files for an image and sets up its process; nobody
 // else in the guest does so natively. libseccomp can't say that; and looked at before the number it would cost every call the
 // kernel's memory of those that are always allowed. So it is asked last: wherever the program would notify, it jumps to
 // this instead.
@@ -85,7 +85,6 @@ void let_ours_through(FilterProgram& program, bool uses_stops) {
     for (size_t i = 0, end = program.size(); i < end; i++)
         if (program[i].code == (BPF_RET | BPF_K) && program[i].k == kNotify)
             program[i] = BPF_STMT(BPF_JMP | BPF_JA, static_cast<uint32_t>(end - i - 1));
-    add_calls_from(program, {SYS_rt_sigprocmask}, OMX_GATES, OMX_GATES_MOST * OMX_GATE_BYTES);
     add_calls_from(program, {SYS_pread64, SYS_mmap}, OMX_ISLAND_CODE, OMX_ISLAND_CODE_BYTES);
     add_calls_from(program, {SYS_mmap, SYS_prctl, SYS_close_range}, OMX_RUNNER_CODE, OMX_PLAN_PAGE);
     // What has no number is no call to the kernel, whatever is answered: it would restart none, and hand our -ERESTART… to the guest.

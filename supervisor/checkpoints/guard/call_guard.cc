@@ -274,8 +274,7 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
         if (is_harmless(p, *guest, head, kind, body)) return {};
         // It must not come home for such a call, because the other guest's memory would stay on the node.
         if (is_only_checked_at_home(head.nr) && guest->epoch->output.is_empty()) return {};
-        if (is_repeated && is_whole && carries(p, *guest, head, body, is_in_previous))
-            return {Verdict::Kind::run_in_deputy};
+        if (is_repeated && is_whole && carries(p, *guest, head, body, is_in_previous)) return {};
         if (kind == CallClass::writes && is_whole && guest->mode == RecoverMode::always)
             if (auto result = hold(p, *guest, head, body)) return {Verdict::Kind::done, *result};
     }

@@ -22,7 +22,7 @@ public:
         std::function<UniqueFd(HomePid, int number)> borrow_for_late_writes;
     };
     struct Verdict {
-        enum class Kind : uint8_t { run, run_in_deputy, not_yet, done };
+        enum class Kind : uint8_t { run, not_yet, done };
         Kind kind = Kind::run;
         int64_t result = 0;
     };

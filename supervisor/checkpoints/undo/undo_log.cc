@@ -10,12 +10,12 @@
 
 #include "loader/dump/original_files.h"
 #include "loader/os/cpu_usage.h"
+#include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
 #include "supervisor/base/os/file_lease.h"
 #include "supervisor/base/os/spare_descriptors.h"
 #include "supervisor/base/slow_io/parcel.h"
 #include "supervisor/process/open_files/container_procfs.h"
-#include "supervisor/process/open_files/descriptors.h"
 #include "supervisor/process/open_files/direct.h"
 #include "supervisor/process/open_files/kept_files.h"
 

@@ -15,7 +15,6 @@
 #include "loader/os/task_status.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/metadata/container_paths.h"
-#include "protocol/metadata/process_facts.h"
 #include "protocol/syscalls/judges.h"
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/base/options/job_setup.h"
@@ -25,8 +24,8 @@
 #include "supervisor/files/containers/plain_access.h"
 #include "supervisor/files/contents/file_server.h"
 #include "supervisor/links/node/node_session.h"
-#include "supervisor/process/open_files/descriptors.h"
 #include "supervisor/process/open_files/file_writers.h"
+#include "supervisor/process/open_files/container_procfs.h"
 #include "supervisor/process/open_files/kept_files.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
@@ -59,12 +58,6 @@ bool has_our_label(HomePid pid) {
     return ours.empty() || label_of(std::to_string(pid.value)) == ours;
 }
 
-Bytes memory_snapshot_of(HomePid pid) {
-    cache::MemorySnapshot snapshot{.memory = memory_facts_of(pid)};
-    Bytes attachment;
-    if (prlimit(pid.value, RLIMIT_STACK, nullptr, &snapshot.stack) == 0) codec::append(attachment, snapshot);
-    return attachment;
-}
 }  // namespace
 
 // What is answered on the node is not seen here.
@@ -156,12 +149,13 @@ Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected)
     // A process that is still setting up its container would be examined too early.
     auto view = NameQuestion::of(call.nr, call.guest) ? examine_view(p, t.tid) : views_.of(p.pid);
     if (!may_tell_ahead(p)) return view ? (tell_of_names(t, result, nullptr), Bytes()) : Bytes();
-    if (direct_ && result == 0 && cache::is_memory_query(call.nr, call.guest)) return memory_snapshot_of(p.pid);
     bool opens = (call.nr == SYS_openat || call.nr == SYS_open) && result >= 0;
     auto flags = call.guest[call.nr == SYS_openat ? 2 : 1];
     auto copy = opens && !(flags & O_PATH) ? get_descriptor(p.pidfd.get(), t.tid, static_cast<int>(result)) : UniqueFd();
     if (view && opens && !copy && opens_only_to_read(flags)) return describe_image_file(t, static_cast<int>(result));
-    auto opened = copy && kind_of(copy.get()) != DescriptorKind::proc ? describe_opened(copy.get()) : std::nullopt;
+    struct stat facts{};
+    bool is_proc_file = copy && cached_stat(copy.get(), facts) && S_ISREG(facts.st_mode) && is_in_proc(copy.get(), facts);
+    auto opened = copy && !is_proc_file ? describe_opened(copy.get()) : std::nullopt;
     bool reads = opened && opened->is_plain && opens_only_to_read(flags);
     if (reads) note_access(*opened, copy.get());
     auto pin = direct_ && (reads || !opens) ? tell_of_names(t, result, reads ? &*opened : nullptr) : 0;
@@ -229,8 +223,6 @@ void MetadataServer::before_image(Process& p, bool is_protected) {
         if (view) view->translate_owner(descriptor.facts);
     }
     if (is_protected) withhold_shared_offsets(state, table_);
-    if (direct_) state.memory = memory_facts_of(p.pid);
-    state.has_no_pending_signal = !is_protected && !TaskStatus(p.pid).pending();
     send(state);
 }
 

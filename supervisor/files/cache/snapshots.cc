@@ -106,15 +106,6 @@ void add_traits(cache::Opened& opened, int fd) {
                                                                              : will_show_changes(fd, opened.facts));
 }
 
-cache::MemoryFacts memory_facts_of(HomePid pid) {
-    cache::MemoryFacts facts;
-    facts.is_known = prlimit(pid.value, RLIMIT_AS, nullptr, &facts.address_space) == 0 &&
-                     prlimit(pid.value, RLIMIT_DATA, nullptr, &facts.data) == 0 &&
-                     prlimit(pid.value, RLIMIT_RSS, nullptr, &facts.resident) == 0 &&
-                     syscall(SYS_sysinfo, facts.machine.data()) == 0;
-    return facts;
-}
-
 // Nothing here asks a file server.
 void add_descriptors(cache::ProgramState& state, const std::function<bool(uint64_t)>& is_local) {
     constexpr size_t kMostEntriesBytes = 4096;

@@ -25,6 +25,4 @@ Bytes read_entries(int directory, size_t most_bytes, bool keeps_access_time = fa
 // Lists the descriptors of a process that has just executed a program. `is_local` tells that of a mount's id.
 void add_descriptors(cache::ProgramState&, const std::function<bool(uint64_t)>& is_local);
 
-cache::MemoryFacts memory_facts_of(HomePid);
-
 }  // namespace omx

@@ -16,7 +16,6 @@
 #include "supervisor/files/cache/snapshots.h"
 #include "supervisor/files/delegation/late_writes.h"
 #include "supervisor/links/node/node_session.h"
-#include "supervisor/process/open_files/descriptors.h"
 #include "supervisor/process/open_files/kept_files.h"
 #include "supervisor/process/records/process_table.h"
 

@@ -51,7 +51,7 @@ void DeputyMappings::start_remote_access(Thread& t, const CallHead& head, const 
     }
     auto ops = remote_window::carry_out(t, access);
     if (access.kind == remote_memory::AccessKind::futex) active.guest_op = static_cast<unsigned>(ops.size() - 1);
-    if (access.may_wait()) active.arena = std::make_unique<SlotArena>(*t.process->slots, t.slot);
+    if (access.may_wait()) active.arena = std::make_unique<SlotArena>(t.process->slots, t.slot);
     t.call.begin(std::move(active));
     injector_.post(t, ops, false);
     if (injector_.wait_inline(t, access.may_wait() ? 30 : 300)) hooks_.collect(t);

@@ -11,7 +11,7 @@ class DeputyInjector;
 
 // Replaces the mappings of the image's file number `index` by equal ones through a new open file, and returns that.
 // `current` is any descriptor of the file with the mappings' access mode. The process is frozen and has been dumped.
-// An invalid descriptor: nothing has changed. No value: the process has ended, and its record may be gone.
+// An invalid descriptor: nothing has changed. No value: the process has ended.
 std::optional<UniqueFd> remap_through_new_file(DeputyInjector&, DeputyThread& lead, size_t index, int current);
 
 }  // namespace omx

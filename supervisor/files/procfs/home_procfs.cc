@@ -204,7 +204,7 @@ bool HomeProcfs::makes_content_of(const ProcPath& path) {
 bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& from, View body, int file) {
     bool write = is_write(head.nr);
     bool flagged = head.nr == SYS_preadv2 && head.args[5];         // which no file of /proc takes
-    if (head.nr == SYS_lseek || head.nr == SYS_fstat || head.nr == SYS_fcntl || flagged) return false;
+    if (flagged) return false;
     bool is_dead = t.process->state.is_guest_gone();
     auto path = is_dead || session_.is_up() ? subject_of(file, t.tid, t.process->ids) : std::nullopt;
     if (!path || (write && is_text(path->file)) || (!write && path->file == ProcFile::clear_refs)) return false;

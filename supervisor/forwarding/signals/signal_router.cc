@@ -56,13 +56,6 @@ std::optional<uint64_t> block_those_behind(const DeputyThread& t, const siginfo_
     return mask | behind;
 }
 
-// Its guest may have unblocked them without waiting, and then they must not come long after this signal's handler.
-std::optional<uint64_t> mask_that_holds_others(const DeputyThread& t) {
-    uint64_t mask = 0;
-    if (!t.tells_masks || !tracee::signal_mask(t.tid, mask) || !mask) return std::nullopt;
-    return TaskStatus(t.tid).pending() & mask ? std::optional(mask) : std::nullopt;
-}
-
 // Between the kernel's decision to make an interrupted call again and that call a signal's handler would run and end
 // nothing. Natively the thread would never have been there: it is put back into its call. But who has been woken from his
 // wait for the child that this tells of makes it again.
@@ -278,7 +271,6 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     } else {
         Link::Together together(link_);
         auto mask = block_those_behind(t, info);
-        if (!mask) mask = mask_that_holds_others(t);
         if (mask && session_.is_up()) link_.send(FrameType::mask, 0, MaskFrame{tid, *mask});
         deliver_to_guest(t, info);
         if (auto aside = t.call.aside(); aside && !waits_for_child(aside->call.nr, aside->call.guest, info))

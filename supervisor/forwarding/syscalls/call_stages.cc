@@ -10,6 +10,7 @@
 
 #include <algorithm>
 
+#include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/monotonic.h"
@@ -23,11 +24,13 @@
 #include "supervisor/files/cache/metadata_server.h"
 #include "supervisor/files/delegation/late_writes.h"
 #include "supervisor/files/mappings/deputy_mappings.h"
+#include "supervisor/files/procfs/home_procfs.h"
 #include "supervisor/forwarding/signals/signal_router.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"
 #include "supervisor/forwarding/syscalls/one_way_failures.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"
 #include "supervisor/links/node/node_session.h"
+#include "supervisor/process/open_files/container_procfs.h"
 #include "supervisor/process/parasite/full_table.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
@@ -46,10 +49,14 @@ constexpr ReplyHead kRestartCall{.result = -EINTR, .restart = abi::kErestartNoIn
 // After such a call the supervisor's own rights no longer stand for those of the process.
 bool changes_identity(const CallHead& head) {
     switch (head.nr) {
-        case SYS_setrlimit: return head.args[0] == RLIMIT_FSIZE;
-        case SYS_prlimit64: return head.args[1] == RLIMIT_FSIZE && head.args[2] != 0;
-        case SYS_unshare: return head.args[0] & kNamespacesOfHome;
-        default: return changed_by(head.nr) == Changes::rights;
+        case SYS_setrlimit:
+            return head.args[0] == RLIMIT_FSIZE;
+        case SYS_prlimit64:
+            return head.args[1] == RLIMIT_FSIZE && head.args[2] != 0;
+        case SYS_unshare:
+            return head.args[0] & kNamespacesOfHome;
+        default:
+            return changed_by(head.nr) == Changes::rights;
     }
 }
 
@@ -115,7 +122,7 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
 void SyscallServer::start_call(IncomingCall& call) {
     static constexpr std::array kStages{&SyscallServer::check_place,      &SyscallServer::report_known_error,
                                         &SyscallServer::free_kept_memory, &SyscallServer::guard_checkpoint,
-                                        &SyscallServer::run_special_call, &SyscallServer::run_in_supervisor};
+                                        &SyscallServer::run_special_call, &SyscallServer::serve_proc_file};
     OMX_EXPECT(call.thread.call.is_idle() && !call.thread.call.has_guest_call(), call.head.tid.value);
     count_call(call);
     if (pass_through(kStages, call)) carry_out(call, run_in_deputy(call));
@@ -146,7 +153,7 @@ bool SyscallServer::pass_through(std::span<const Stage> stages, IncomingCall& ca
 }
 
 void SyscallServer::carry_out(const IncomingCall& call, const CallVerdict& decision) {
-    auto& [t, head, from, body, needs_deputy] = call;
+    auto& [t, head, from, body, reads_file] = call;
     if (const auto* answer = std::get_if<verdict::Answer>(&decision)) {
         answer_without_deputy(head, from, answer->head);
     } else if (std::holds_alternative<verdict::Postpone>(decision)) {
@@ -182,11 +189,13 @@ CallVerdict SyscallServer::take_one_way_call(IncomingCall& call) {
 
 // The guest may repeat a call that it has left for a migration. That one is still running, or is over.
 CallVerdict SyscallServer::match_earlier_call(IncomingCall& call) {
-    auto& [t, head, from, body, needs_deputy] = call;
+    auto& [t, head, from, body, reads_file] = call;
     if (t.interrupted && signals_.is_ended_by_signals(t, head, from)) return verdict::Taken{};
     switch (t.call.recognise(head, from, t.process->homecoming != nullptr)) {
-        case DeputyCall::Repetition::none: return verdict::Pass{};
-        case DeputyCall::Repetition::running: break;
+        case DeputyCall::Repetition::none:
+            return verdict::Pass{};
+        case DeputyCall::Repetition::running:
+            break;
         case DeputyCall::Repetition::finished:
             if (const auto kept = t.call.take_kept()) begin_reply().raw(kept->body.data(), kept->body.size());
             send_reply(from);
@@ -203,25 +212,28 @@ CallVerdict SyscallServer::match_earlier_call(IncomingCall& call) {
 // Nothing would interrupt a call that has crossed a signal on the link, so it restarts after the handler. The same
 // holds for one that would block the signal, which would then be pending where home cannot see it.
 CallVerdict SyscallServer::yield_to_signals(IncomingCall& call) {
-    auto& [t, head, from, body, needs_deputy] = call;
+    auto& [t, head, from, body, reads_file] = call;
     if (t.process->signals_on_their_way && misses_signals(head) &&
         sink_of_long_write(t, head.nr, head.args, body.size()) != Sink::file) {
         answer_not_begun(t, head, from, body);
         return verdict::Taken{};
     }
     // A stopped guest could not make its half of a clone.
-    if (t.process->stopped && head.nr == SYS_clone && has_two_halves(head.nr, head.args)) return verdict::Answer{kRestartCall};
+    if (t.process->stopped && head.nr == SYS_clone && has_two_halves(head.nr, head.args))
+        return verdict::Answer{kRestartCall};
     return verdict::Pass{};
 }
 
 CallVerdict SyscallServer::wait_for_deputy(IncomingCall& call) {
-    auto& [t, head, from, body, needs_deputy] = call;
+    auto& [t, head, from, body, reads_file] = call;
     failures_.queue_placeholders(t);
     if (!takes_one_way_calls_along(t, head.nr)) see_to_told(t);
     const bool is_held_up = t.process->undo || late_writes_.holds_up(t, body) || is_behind_slow_calls(t, head.nr);
     switch (t.call.admission(head.nr, is_held_up)) {
-        case DeputyCall::Admission::start: return verdict::Pass{};
-        case DeputyCall::Admission::retry: return verdict::Answer{kRestartCall};
+        case DeputyCall::Admission::start:
+            return verdict::Pass{};
+        case DeputyCall::Admission::retry:
+            return verdict::Answer{kRestartCall};
         case DeputyCall::Admission::conflict:
             session_.link_lost({fmt::format("thread {} made two calls at once", head.tid.value)});
             break;
@@ -268,14 +280,16 @@ CallVerdict SyscallServer::check_place(IncomingCall& call) {
         case Place::cached:
         case Place::both:
         case Place::life:
-        case Place::memory_of: return verdict::Pass{};
-        default: return verdict::Refuse{std::string(placement.why)};
+        case Place::memory_of:
+            return verdict::Pass{};
+        default:
+            return verdict::Refuse{std::string(placement.why)};
     }
 }
 
 // The policy denies the call, or it has to report an earlier call that the node has answered and that has failed here.
 CallVerdict SyscallServer::report_known_error(IncomingCall& call) {
-    auto& [t, head, from, body, needs_deputy] = call;
+    auto& [t, head, from, body, reads_file] = call;
     if (is_denied(t.process->steering, head.nr, head.args)) return verdict::Answer{{.result = -EACCES}};
     if (const int error = late_writes_.error_before(t, head)) return verdict::Answer{{.result = -error}};
     if (const auto result = failures_.result_of(*t.process, head)) return verdict::Answer{{.result = *result}};
@@ -308,13 +322,12 @@ CallVerdict SyscallServer::guard_checkpoint(IncomingCall& call) {
     if (decision.kind == not_yet) return verdict::Postpone{};
     if (decision.kind == done)
         return verdict::Answer{{.result = decision.result, .may_tell = may_go_on_telling(*call.thread.process)}};
-    call.needs_deputy = decision.kind == CallGuard::Verdict::Kind::run_in_deputy;
     return verdict::Pass{};
 }
 
 // These are not made as the guest has asked for them, because they concern its memory or its tasks.
 CallVerdict SyscallServer::run_special_call(IncomingCall& call) {
-    auto& [t, head, from, body, needs_deputy] = call;
+    auto& [t, head, from, body, reads_file] = call;
     if (locks_memory(head.nr, head.args)) {
         mappings_.say_what_it_may_lock(t, head, from);
         return verdict::Taken{};
@@ -325,13 +338,23 @@ CallVerdict SyscallServer::run_special_call(IncomingCall& call) {
                 return verdict::SendHome{can.error().what};
             start_clone(t, head, from);
             return verdict::Taken{};
-        case SYS_exit: start_thread_exit(t, head, from); return verdict::Taken{};
-        case SYS_mmap: mappings_.start_mmap(t, head, from); return verdict::Taken{};
-        case SYS_futex: mappings_.start_remote_access(t, head, from); return verdict::Taken{};
-        case SYS_msync: mappings_.sync_shared(t, head, from); return verdict::Taken{};
+        case SYS_exit:
+            start_thread_exit(t, head, from);
+            return verdict::Taken{};
+        case SYS_mmap:
+            mappings_.start_mmap(t, head, from);
+            return verdict::Taken{};
+        case SYS_futex:
+            mappings_.start_remote_access(t, head, from);
+            return verdict::Taken{};
+        case SYS_msync:
+            mappings_.sync_shared(t, head, from);
+            return verdict::Taken{};
         case SYS_process_vm_readv:
         case SYS_process_vm_writev:
-        case SYS_get_robust_list: mappings_.start_memory_check(t, head, from); return verdict::Taken{};
+        case SYS_get_robust_list:
+            mappings_.start_memory_check(t, head, from);
+            return verdict::Taken{};
         case SYS_getsid:
             if (static_cast<pid_t>(head.args[0]) == kAsksForSupervisor) return verdict::Answer{{.result = getpid()}};
             return verdict::Pass{};
@@ -350,9 +373,27 @@ CallVerdict SyscallServer::run_special_call(IncomingCall& call) {
         case SYS_mbind:
         case SYS_set_mempolicy_home_node:
         case SYS_move_pages:
-        case SYS_migrate_pages: return verdict::Refuse{"the node must not send it"};
-        default: return verdict::Pass{};
+        case SYS_migrate_pages:
+            return verdict::Refuse{"the node must not send it"};
+        default:
+            return verdict::Pass{};
     }
+}
+
+// A file in /proc may describe a guest, and then its text is made with the node's help.
+CallVerdict SyscallServer::serve_proc_file(IncomingCall& call) {
+    constexpr std::array<uint32_t, 9> kTransfers{SYS_read,  SYS_pread64,  SYS_readv,  SYS_preadv, SYS_preadv2,
+                                                 SYS_write, SYS_pwrite64, SYS_writev, SYS_pwritev};
+    auto& [t, head, from, body, reads_file] = call;
+    if (std::ranges::find(kTransfers, head.nr) == kTransfers.end()) return verdict::Pass{};
+    const auto file = get_descriptor(t.process->pidfd.get(), t.process->pid, static_cast<int>(head.args[0]));
+    struct stat facts{};
+    if (!file || !cached_stat(file.get(), facts) || !S_ISREG(facts.st_mode)) return verdict::Pass{};
+    if (!is_in_proc(file.get(), facts))
+        reads_file = head.nr == SYS_read || head.nr == SYS_pread64;
+    else if (procfs_.run_on_proc(t, head, from, body, file.get()))
+        return verdict::Taken{};
+    return verdict::Pass{};
 }
 
 // posix_spawn sets the ids that the process has already, so `collect` checks whether anything has changed.

@@ -105,12 +105,12 @@ Sink sink_of_long_write(const DeputyThread& t, uint32_t nr, const CallArgs& args
 }
 
 void SyscallServer::answer_not_begun(const Thread& t, const CallHead& head, const CallOrigin& from, View body, bool is_overtaken) {
-    not_begun_arena_.reset();
-    auto call = decode_call(body, not_begun_arena_);
-    if (not_begun_arena_.unusual) return answer_without_deputy(head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
+    own_arena_.reset();
+    auto call = decode_call(body, own_arena_);
+    if (own_arena_.unusual) return answer_without_deputy(head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
     if (!call) return session_.link_lost(call.error());
     auto ours = [&](uint64_t at) {
-        return at == not_begun_arena_.bad_address().value ? nullptr : reinterpret_cast<const std::byte*>(at);
+        return at == own_arena_.bad_address().value ? nullptr : reinterpret_cast<const std::byte*>(at);
     };
     static constexpr std::byte kMayBeShorter{1};
     bool to_stream = is_overtaken && sink_of_long_write(t, head.nr, head.args, body.size()) == Sink::stream;

@@ -9,7 +9,6 @@
 #include "loader/os/local_files.h"
 #include "protocol/metadata/container_paths.h"
 #include "supervisor/base/counters/stats.h"
-#include "supervisor/process/open_files/descriptors.h"
 #include "supervisor/files/cache/metadata_server.h"
 #include "supervisor/files/mappings/deputy_mappings.h"
 #include "supervisor/process/tracing/deputy_injector.h"
@@ -67,13 +66,12 @@ void queue_mask(DeputyThread& t, uint64_t mask) {
     ToldCall call{.op = op(SYS_rt_sigprocmask, {SIG_SETMASK, 0, 0, sizeof mask})};
     std::memcpy(call.memory.emplace().data(), &mask, sizeof mask);
     t.told.waiting.push_back(call);
-    t.reports_left = mask ? kMostReports : 0;
 }
 
 // Mostly a call comes right behind it and takes it along. We must not wait for one that needs a file server. Until that is made, its
 // thread makes the one-way calls of its whole process, and all other calls of that process are queued.
 void SyscallServer::on_told(Thread& caller, const CallHead& head, View body) {
-    auto slow = head.nr == SYS_rt_sigprocmask ? nullptr : thread_at_slow_calls(*caller.process);
+    auto slow = thread_at_slow_calls(*caller.process);
     auto& t = slow ? *slow : caller;
     t.told.are_slow = t.told.may_wait() || may_wait_for_server(t, head);
     auto& a = head.args;
@@ -85,7 +83,6 @@ void SyscallServer::on_told(Thread& caller, const CallHead& head, View body) {
         case SYS_openat:
             if (!metadata_.open_pinned(t, head)) return session_.link_lost({"a file opened that it wasn't told of"});
             break;
-        case SYS_rt_sigprocmask: t.tells_masks = true, queue_mask(t, a[5]); break;
         case SYS_close: t.told.waiting.push_back({op(SYS_close, {a[0]})}); break;
         case SYS_dup: case SYS_dup2: case SYS_dup3:
             t.told.waiting.push_back({.op = op(head.nr, {a[0], a[1], a[2]}), .opens = static_cast<int>(a[head.nr == SYS_dup ? 5 : 1])});

@@ -34,7 +34,7 @@
 #include "supervisor/links/node/scheduling_sync.h"
 #include "supervisor/process/blocked_calls/guarded_rest.h"
 #include "supervisor/process/blocked_calls/socket_waits.h"
-#include "supervisor/process/open_files/descriptors.h"
+#include "loader/os/local_files.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
 
@@ -56,22 +56,6 @@ bool has_slow_work(const DeputyThread& t) {
     return !p.emptying.empty() || p.still_watched || p.coming_ahead || t.call.aside();
 }
 
-bool writes(uint32_t nr) {
-    return nr == SYS_write || nr == SYS_writev || nr == SYS_pwrite64 || nr == SYS_pwritev;
-}
-
-// True while a deputy of it is at any call.
-bool calling(const DeputyProcess& p) {
-    return std::ranges::any_of(p.threads, [](auto& t) { return t.second->call.is_posted(); });
-}
-
-// True while one is at a call that may make a number stand for another file.
-bool changes_descriptors(const DeputyProcess& p) {
-    return std::ranges::any_of(p.threads, [](auto& t) {
-        return t.second->call.is_posted() && t.second->changes_descriptors;
-    });
-}
-
 // A client that waits for each answer, a server for each request: to watch them at it would keep all others waiting.
 bool waited_last_time(const DeputyThread& t, const CallHead& head) {
     return may_block(head.nr, head.args) && t.waited.nr == head.nr && t.waited.first == head.args[0];
@@ -83,73 +67,12 @@ bool is_behind_slow_calls(const DeputyThread& t, uint32_t nr) {
     return slow && slow != &t;
 }
 
-// Runs the call right here if that is provably the same.
-CallVerdict SyscallServer::run_in_supervisor(IncomingCall& incoming) {
-    auto& [t, head, from, body, needs_deputy] = incoming;
-    auto& p = *t.process;
-    if (!may_run_directly(head.nr, head.args)) return verdict::Pass{};
-    bool remembered = !p.shares_descriptors;
-    bool allowed = !needs_deputy && !answering_ && direct_ && remembered && !p.identity_changed && !p.stopped && !job_may_have_file_server();
-    auto number = static_cast<int>(head.args[0]);
-    bool is_known = remembered && descriptors_.kind(p.pid, number);
-    auto kind = descriptors_.kind(p.pid, number).value_or(DescriptorKind::other);
-    if (is_known && kind != DescriptorKind::proc && (!allowed || kind == DescriptorKind::other)) return verdict::Pass{};
-    UniqueFd fresh;
-    int fd = descriptors_.copy(p.pid, number);
-    if (fd < 0) {
-        fresh = get_descriptor(p.pidfd.get(), p.pid, number);
-        if (!fresh && errno == kServed && remembered && !changes_descriptors(p)) descriptors_.note(p.pid, number, DescriptorKind::other);
-        if (!fresh) return verdict::Pass{};  // EBADF is the kernel's to say
-        fd = fresh.get();
-    }
-    if (!is_known) {
-        kind = kind_of(fd);
-        if (remembered && !changes_descriptors(p)) descriptors_.note(p.pid, number, kind);
-    }
-    // Otherwise it is closed behind the reply.
-    if (allowed && fresh && kind != DescriptorKind::other && !calling(p))
-        descriptors_.keep(p.pid, number, std::move(fresh));
-    if (kind == DescriptorKind::proc) {
-        if (procfs_.run_on_proc(t, head, from, body, fd)) return verdict::Taken{};
-        if (writes(head.nr)) return verdict::Pass{};             // to many of these only the process itself may write
-        if (has_seen_file_servers()) return verdict::Pass{};     // see loader/os/process_locks.h
-    }
-    if (!allowed) return verdict::Pass{};
-    // The driver runs before the reply. It would take this thread for idle, and give it an errand.
-    if (!table_.agenda().empty() || (t.tid.value == p.pid.value && has_slow_work(t))) return verdict::Pass{};
-    // Another process may have given it a limit.
-    if (kind == DescriptorKind::regular && writes(head.nr) && limit_of(p.pid, RLIMIT_FSIZE).rlim_cur != RLIM_INFINITY) return verdict::Pass{};
-    ActiveCall active{.from = from, .since = steady_clock::now()};
-    own_arena_.reset();
-    auto call = decode_call(body, own_arena_);
-    if (own_arena_.unusual) return verdict::Pass{};
-    if (!call) {
-        session_.link_lost(call.error());
-        return verdict::Taken{};
-    }
-    auto result = run_directly(*call, fd, kind);
-    if (!result) return verdict::Pass{};
-    guard_.on_done(t, *call, {*result, 0});
-    record_event(FlightEvent::call_direct, t.tid.value, head.nr);
-    answering_ = true;                            // news may begin another thread's call
-    hooks_.hear_children();                              // a signal that came before the data must leave before it (F4)
-    answering_ = false;
-    if (t.call.has_ended()) return verdict::Taken{};      // or an exec of another thread has ended this one
-    if (p.state.is_ending()) return verdict::Taken{};
-    active.call = std::move(*call);
-    if (setup_.trace_file) active.text = format_call(head, body);
-    stats_.run_by_supervisor++;
-    t.interrupted_wait.forget();
-    t.call.begin(std::move(active));
-    reply(t, {*result, 0}, {}, "supervisor");
-    return verdict::Taken{};
-}
-
 CallVerdict SyscallServer::run_in_deputy(IncomingCall& incoming) {
-    auto& [t, head, from, body, needs_deputy] = incoming;
+    auto& [t, head, from, body, reads_file] = incoming;
     note_changes_of_identity(incoming);
     ActiveCall active{.from = from, .since = steady_clock::now()};
-    active.arena = std::make_unique<SlotArena>(*t.process->slots, t.slot);
+    active.reads_file = reads_file;
+    active.arena = std::make_unique<SlotArena>(t.process->slots, t.slot);
     auto call = decode_call(body, *active.arena);
     if (!call) {
         session_.link_lost(call.error());
@@ -176,20 +99,20 @@ CallVerdict SyscallServer::run_in_deputy(IncomingCall& incoming) {
         ops.back().flags |= flag_to_poll_first(events_before_rest(t.process->pid, head.nr, head.args[0]));
     ops.insert(ops.end(), active.arena->after.begin(), active.arena->after.end());
     bool stops = stops_its_caller(head.nr) || is_migrating(t);
-    bool may_last = head.nr == SYS_rt_sigprocmask || (may_block(head.nr, head.args) && spinner_.worth_it());
-    bool waits = !may_last && waited_last_time(t, head);
+    bool waits = waited_last_time(t, head);
     auto began = t.interrupted_wait.take(head.nr, head.args);
     if (began) active.since = *began;
     t.call.begin(std::move(active));
     if (began) signals_.shorten_restarted_call(t);
     injector_.post(t, ops, stops || waits);
-    if (stops || may_last) {
-        if (!stops) watched_.push_back(t.tid);         // a mask may let a signal through, for which it stops
+    if (stops) {
         stats_.run_async++;
         return verdict::Taken{};
     }
     // Of hundreds of threads that all begin to wait at once (they have just arrived) the last would be served late.
-    int64_t patience_us = !may_block(head.nr, head.args) ? 300 : link_.has_buffered_frame() ? 0 : 60;
+    // A new mask may let a signal through, for which the deputy stops.
+    bool may_last = may_block(head.nr, head.args) || head.nr == SYS_rt_sigprocmask;
+    int64_t patience_us = !may_last ? 300 : link_.has_buffered_frame() ? 0 : 60;
     if (!waits && injector_.wait_inline(t, patience_us)) {
         stats_.run_inline++;
         collect(t);
@@ -298,13 +221,10 @@ void SyscallServer::reply(Thread& t, ReplyHead head, View attachment, std::strin
         tail = encode_reply_but_tail(active.call, head, w);
     else
         encode_reply(active.call, head, w, attachment);
-    bool reads_file = (active.call.nr == SYS_read || active.call.nr == SYS_pread64) &&
-                      descriptors_.kind(t.process->pid, static_cast<int>(active.call.guest[0])) == DescriptorKind::regular;
-    send_reply(active.from, tail, reads_file ? Link::Priority::urgent_content : Link::Priority::urgent);
+    send_reply(active.from, tail, active.reads_file ? Link::Priority::urgent_content : Link::Priority::urgent);
     auto& count = stats_.calls[active.call.nr];
     count.bytes_in += scratch_.size() + tail.size() + sizeof(FrameHeader);
     count.home_us += static_cast<uint64_t>(duration_cast<microseconds>(steady_clock::now() - active.since).count());
-    // The supervisor makes only calls that do not have to wait.
     if (active.arena && may_block(active.call.nr, active.call.deputy)) stats_.link_times.note_unblocked(t.process->pid, monotonic_seconds());
     else stats_.link_times.note_exchange(t.process->pid, monotonic_seconds());
     if (setup_.trace_file) report_.trace(t.tid, active.text, active.call.nr, head.result, where);
@@ -360,38 +280,6 @@ void SyscallServer::run_waiting(Thread& t) {
     if (!t.call.queued()) return has_slow_work(t) ? t.process->state.ask(Next::use_idle_deputy, t.tid) : void();
     if (late_writes_.holds_up(t, t.call.queued()->body) || (!t.call.queued()->from.ours() && is_behind_slow_calls(t, 0))) return;
     start_queued_call(t);
-}
-
-// ---- calls that may wait ----
-//
-// The two ends of a pipe, or a server and its clients, wait for each other all the time, and never for long. To wait for one of them
-// would keep the other from being served, and a deputy's report by a stop takes as long as the rest of its call. So while we look
-// for frames we look at their slots, too.
-
-// True: one of them is over.
-bool SyscallServer::collect_watched() {
-    if (watched_.empty()) return false;
-    auto long_ago = Spinner::Clock::now() - spinner_.budget();
-    auto is_due = [&](HomeTid tid) {
-        auto t = table_.thread(tid);
-        if (!t || !t->call.active() || t->call.active()->since < long_ago) return true;
-        return std::atomic_ref(t->process->slots->slot(t->slot).state).load() != OMX_POSTED_WATCHED;
-    };
-    auto due = std::ranges::find_if(watched_, is_due);
-    return due != watched_.end() && stop_watching(*due);
-}
-
-// Before we sleep, and before any stop of that thread is seen to: from then on it reports by itself. True: it was done.
-bool SyscallServer::stop_watching(HomeTid tid) {
-    bool done = false;
-    while (std::erase(watched_, tid)) {                  // what has waited behind that call begins, too
-        auto t = table_.thread(tid);
-        if (!t || !t->call.is_posted() || leave_to_report(*t)) break;
-        stats_.run_inline++, stats_.run_async--;
-        collect(*t);
-        done = true;
-    }
-    return done;
 }
 
 // The node still waits for it, unless the call has left the thread already: then nobody there knows its number any more.

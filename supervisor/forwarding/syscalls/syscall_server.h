@@ -1,11 +1,10 @@
-// Runs the calls that guests forward, in a deputy or in the supervisor, and replies. It owns the buffers of replies and
-// the list of calls that it polls. It may call the services and SignalRouter, and leaves all else to the ProcessDriver.
+// Has deputies run the calls that guests forward, and replies. It owns the buffers of replies. It may call the services
+// and SignalRouter, and leaves all else to the ProcessDriver.
 #pragma once
 #include <functional>
 #include <span>
 #include <vector>
 
-#include "protocol/event/spin.h"
 #include "supervisor/process/open_files/direct.h"
 #include "supervisor/process/records/deputies.h"
 #include "supervisor/process/state/call_verdict.h"
@@ -20,7 +19,6 @@ class HomeProcfs;
 class JobReport;
 struct JobSetup;
 struct JobStats;
-class KnownDescriptors;
 class LateWrites;
 class MetadataServer;
 class NodeSession;
@@ -30,7 +28,6 @@ class SchedulingSync;
 class SignalRouter;
 
 using FindOurs = std::function<const std::byte*(uint64_t address)>;  // Finds a call's argument in our memory.
-constexpr unsigned kMostReports = 4;
 enum class Sink { other, file, stream };
 
 // A call on its way through the stages.
@@ -39,30 +36,26 @@ struct IncomingCall {
     CallHead head;
     CallOrigin from;
     View body;
-    bool needs_deputy = false;  // The supervisor may not make it.
+    bool reads_file = false;  // Its descriptor is that of a regular file.
 };
 
 class SyscallServer {
 public:
     using Thread = DeputyThread;
     struct Hooks {
-        std::function<bool()> hear_children;
         std::function<void()> hear_group;
         std::function<bool(HomePid)> keeps_pages_under_limit;
         // Returns what the deputy has to unmap first.
         std::function<std::vector<SlotOp>(DeputyProcess&)> before_address_limit;
     };
 
-    SyscallServer(const JobSetup& setup, Link& link, JobStats& stats, KnownDescriptors& descriptors, Spinner& spinner,
-                  ProcessTable& table, DeputyInjector& injector, JobReport& report, NodeSession& session,
-                  SchedulingSync& scheduling, MetadataServer& metadata, HomeProcfs& procfs, DeputyMappings& mappings,
-                  SignalRouter& signals, DelegationServer& delegations, LateWrites& late_writes, CallGuard& guard,
-                  OneWayFailures& failures, Hooks hooks)
+    SyscallServer(const JobSetup& setup, Link& link, JobStats& stats, ProcessTable& table, DeputyInjector& injector,
+                  JobReport& report, NodeSession& session, SchedulingSync& scheduling, MetadataServer& metadata,
+                  HomeProcfs& procfs, DeputyMappings& mappings, SignalRouter& signals, DelegationServer& delegations,
+                  LateWrites& late_writes, CallGuard& guard, OneWayFailures& failures, Hooks hooks)
         : setup_(setup),
           link_(link),
           stats_(stats),
-          descriptors_(descriptors),
-          spinner_(spinner),
           table_(table),
           injector_(injector),
           report_(report),
@@ -81,8 +74,6 @@ public:
     void on_call(const CallOrigin&, View body);
     // Ends a thread that has no guest, if it is still there.
     void end_thread(HomeTid);
-    bool collect_watched();
-    bool stop_watching(HomeTid);
     void run_waiting(Thread&);
     void collect(Thread&);
     void start_clone(Thread&, const CallHead&, const CallOrigin&);
@@ -94,10 +85,6 @@ public:
     void see_to_told();
     void see_to_told(Thread&);
     bool has_told_calls() const { return told_by_ != HomeTid(); }
-    void forget_watched(HomeTid tid) { std::erase(watched_, tid); }
-    void stop_watching_all() {
-        while (!watched_.empty()) stop_watching(watched_.back());
-    }
 
 private:
     using Stage = CallVerdict (SyscallServer::*)(IncomingCall&);
@@ -118,7 +105,7 @@ private:
     CallVerdict free_kept_memory(IncomingCall&);
     CallVerdict guard_checkpoint(IncomingCall&);
     CallVerdict run_special_call(IncomingCall&);
-    CallVerdict run_in_supervisor(IncomingCall&);
+    CallVerdict serve_proc_file(IncomingCall&);
     CallVerdict run_in_deputy(IncomingCall&);
 
     bool queue(const IncomingCall&);
@@ -139,8 +126,6 @@ private:
     const JobSetup& setup_;
     Link& link_;
     JobStats& stats_;
-    KnownDescriptors& descriptors_;
-    Spinner& spinner_;
     ProcessTable& table_;
     DeputyInjector& injector_;
     JobReport& report_;
@@ -156,13 +141,9 @@ private:
     OneWayFailures& failures_;
     Hooks hooks_;
 
-    HomeTid told_by_;               // This thread's one-way calls wait to run with its next call.
-    std::vector<HomeTid> watched_;  // Threads in blocking calls whose mailboxes are polled.
-    OwnArena not_begun_arena_;      // Used while own_arena_ still holds a reply.
-    bool answering_ = false;        // own_arena_ holds what a call has read.
+    HomeTid told_by_;  // This thread's one-way calls wait to run with its next call.
     Bytes scratch_;
     OwnArena own_arena_;
-    bool direct_ = may_run_calls_directly();
 };
 
 ReplyHead head_of(DeputyThread&, const ActiveCall&);

@@ -31,7 +31,7 @@ Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std:
                                       std::bind_front(&SupervisorDeaths::on_end, &deaths_)}) {
     // The order of their handlers: a migration lets go of what it holds before the services forget that.
     enlist(registry_, incoming_, outgoing_, deferred_, detacher_, relay_, signals_, procfs_, mappings_, late_writes_,
-           metadata_, file_server_, kept_, shared_, old_copies_, injector_, scheduling_, programs_,
+           metadata_, file_server_, kept_, shared_, old_copies_, scheduling_, programs_,
            usage_, dispatcher_, stays_, recovery_, checkpointer_, planner_, first_checkpoints_, protections_,
            one_way_failures_, return_trips_, balancing_, role_, inherited_, deaths_, exposures_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
@@ -89,17 +89,13 @@ Status Job::run() {
             note_file_server_in_job();
     dispatcher_.resume_queue();
     driver_.on_children();  // stops from before SIGCHLD was blocked
-    Spinner::Clock::time_point burst_at{};
-    for (bool in_burst = false; role_.goes_on() || late_writes_.output().held_bytes();) {
+    while (role_.goes_on() || late_writes_.output().held_bytes()) {
         table_.retired().free();
-        heard_at_.reset();
         driver_.run();
-        syscalls_.stop_watching_all();
         driver_.answer_senders();
         bool more = tend_journeys();
         losses_.tend();
         detacher_.let_debuggers_go_on();
-        auto idle_since = Spinner::Clock::now();
         deferred_.go_on_emptying();
         family_stores_.publish();
         more |= pieces_.send_some();
@@ -109,14 +105,7 @@ Status Job::run() {
         more |= recovery_.tend();
         restorer_.retry_behind_output();
         more |= driver_.has_work();
-        auto ran = loop_.run_once(more || in_burst ? 0 : -1);
-        if (!ran) return std::unexpected(ran.error());
-        if (heard_at_) spinner_.slept(*heard_at_ - idle_since), burst_at = *heard_at_;
-        // What was asked for may have taken some turns of deputies. Until the burst is over the node wakes nobody.
-        in_burst |= Spinner::Clock::now() - burst_at < spinner_.budget();
-        auto spun = in_burst ? spin() : false;
-        if (!spun) return std::unexpected(spun.error());
-        in_burst = *spun;
+        OMX_TRY(loop_.run_once(more ? 0 : -1));
     }
     deaths_.sign_off();
     control_server_.tell_askers();
@@ -135,7 +124,6 @@ void Job::dispatch(const Frame& f, Component& component, void (Component::*handl
 }
 
 void Job::on_frame(const Frame& f) {
-    if (f.type == FrameType::leave) syscalls_.stop_watching_all();     // In a migration, each deputy reports by a stop.
     driver_.run();
     route(f);
     driver_.run();

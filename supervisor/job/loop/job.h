@@ -1,10 +1,8 @@
 // A job as its supervisor runs it: one thread and one event loop over the link and the ptrace stops. It owns the
 // components (docs/internals/architecture.md) and routes the link's frames to them.
 #pragma once
-#include "protocol/event/bell.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/counters/stats.h"
-#include "supervisor/process/open_files/descriptors.h"
 #include "supervisor/job/placement/dispatcher.h"
 #include "supervisor/job/balancing/evictions.h"
 #include "supervisor/job/balancing/group_role.h"
@@ -90,14 +88,12 @@ public:
 private:
     using Process = DeputyProcess;
 
-    Result<bool> spin();
     bool hear_link();
     void on_frame(const Frame&);
     void route(const Frame&);
     void check_limits(const Link&);
     void on_own_signals();
     void end_supervisors();
-    bool hear_children();                     // the same, mostly without a system call if there is none
     // True: the next turn of the loop must not wait.
     bool tend_journeys();
     std::optional<bool> on_urgent_message(const GroupMessage&);
@@ -131,22 +127,16 @@ private:
         return p ? p->calls : 0;
     }};
     PageKeeper keeper_{loop_};
-    KnownDescriptors descriptors_;
-    Spinner spinner_;
     UniqueFd own_signals_;                                      // signalfd of SIGCHLD and of what asks to end
-    std::optional<Spinner::Clock::time_point> heard_at_;       // first in this turn
-    uint64_t looks_ = 0;                
-    std::unique_ptr<Bell> children_bell_;
-    bool may_have_bell_ = loop_.kind() == std::string_view("io_uring");
 
     MigrationRegistry registry_;
 
     // Components refer to later ones, so no constructor may call another component.
     ProcessTable table_{};
-    DeputyInjector injector_{descriptors_, table_, {std::bind_front(&ProcessDriver::on_status, &driver_)}};
+    DeputyInjector injector_{table_, {std::bind_front(&ProcessDriver::on_status, &driver_)}};
     JobReport report_{setup_, link_, stats_, group_, table_};
     JobPolicy policy_{setup_, loop_, table_, injector_, report_};
-    NodeSession session_{setup_, loop_, link_, spinner_, table_, report_,
+    NodeSession session_{setup_, loop_, link_, table_, report_,
         {.hear_link = std::bind_front(&Job::hear_link, this),
          .on_silence = [this] {
              outgoing_.on_silence();
@@ -194,9 +184,9 @@ private:
          .borrow_for_late_writes = std::bind_front(&DelegationServer::borrow_for_late_writes, &delegations_)}};
     PieceSender pieces_{link_, stats_, session_, file_server_, delegations_};
     OneWayFailures one_way_failures_{report_};
-    SyscallServer syscalls_{setup_, link_, stats_, descriptors_, spinner_, table_, injector_, report_, session_,
+    SyscallServer syscalls_{setup_, link_, stats_, table_, injector_, report_, session_,
         scheduling_, metadata_, procfs_, mappings_, signals_, delegations_, late_writes_, guard_, one_way_failures_,
-        {.hear_children = std::bind_front(&Job::hear_children, this), .hear_group = [this] { group_.hear(); },
+        {.hear_group = [this] { group_.hear(); },
          .keeps_pages_under_limit = std::bind_front(&InheritedPages::are_under_limit, &inherited_),
          .before_address_limit = [this](DeputyProcess& p) { return first_checkpoints_.finish(p), inherited_.give_up(p); }}};
     SignalRouter signals_{loop_, link_, table_, injector_, session_, old_copies_, mappings_, protections_,
@@ -218,7 +208,7 @@ private:
          .on_guest_ended = std::bind_front(&UsageWatch::on_exit, &usage_)}};
     DeferredStops deferred_stops_{table_, kept_, file_server_.lookups(), policy_, mpi_,
         std::bind_front(&ProcessDriver::on_status, &driver_)};
-    DeputyStops stops_{link_, descriptors_, table_, injector_, report_, session_, old_copies_, syscalls_,
+    DeputyStops stops_{link_, table_, injector_, report_, session_, old_copies_, syscalls_,
         signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, termination_,
         {.on_thread_ending = std::bind_front(&Job::on_thread_ending, this),
          .freezes = [this](DeputyThread& t, int status) { return dispatcher_.holds_again(*t.process) || freezer_.on_event_stop(t, status); },

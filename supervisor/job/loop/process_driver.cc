@@ -4,8 +4,8 @@
 
 #include "supervisor/files/delegation/delegation_server.h"
 #include "supervisor/forwarding/signals/signal_router.h"
-#include "supervisor/forwarding/syscalls/syscall_server.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"
+#include "supervisor/forwarding/syscalls/syscall_server.h"
 #include "supervisor/lifecycle/detach/detacher.h"
 #include "supervisor/lifecycle/exec/exec_placement.h"
 #include "supervisor/lifecycle/tasks/deferred_stops.h"

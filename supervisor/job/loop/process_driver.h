@@ -28,9 +28,10 @@ class ProcessDriver {
 public:
     using Process = DeputyProcess;
 
-    ProcessDriver(Link& link, ProcessTable& table, NodeSession& session, OldCopies& old_copies, DelegationServer& delegations, SyscallServer& syscalls, SignalRouter& signals,
-                  Lifecycle& lifecycle, Termination& termination, DeferredStops& deferred_stops, DeputyStops& stops,
-                  Detacher& detacher, ExecPlacement& placement, DeferredWork& deferred, OutgoingMigration& outgoing,
+    ProcessDriver(Link& link, ProcessTable& table, NodeSession& session, OldCopies& old_copies,
+                  DelegationServer& delegations, SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle,
+                  Termination& termination, DeferredStops& deferred_stops, DeputyStops& stops, Detacher& detacher,
+                  ExecPlacement& placement, DeferredWork& deferred, OutgoingMigration& outgoing,
                   IncomingMigration& incoming, ThreadRestorer& restorer, Checkpointer& checkpointer, RelaySource& relay)
         : link_(link),
           table_(table),

@@ -12,7 +12,6 @@
 #include "protocol/syscalls/judges.h"
 #include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/options/reasons.h"
-#include "supervisor/process/open_files/descriptors.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/lifecycle/tasks/termination.h"
 #include "supervisor/lifecycle/detach/detacher.h"
@@ -57,8 +56,6 @@ void DeputyStops::ask_to_stop_again(HomeTid tid, int status) {
 void DeputyStops::on_stop(HomeTid tid, int status) {
     record_stop(tid.value, status);
     int signal = WSTOPSIG(status);
-    if (tracee::event_of(status) == PTRACE_EVENT_EXIT) syscalls_.forget_watched(tid);
-    syscalls_.stop_watching(tid);
     ask_to_stop_again(tid, status);
     switch (tracee::event_of(status)) {
         case PTRACE_EVENT_FORK:
@@ -222,7 +219,6 @@ void DeputyStops::on_exit_event(HomeTid tid) {
         return;
     }
     auto& p = *t->process;
-    descriptors_.drop_copies(p.pid);  // what it closes at its end must be closed then
     if (p.borrowed) incoming_.give_back(p, tid);
     if (p.departure && p.departure->state.phase() > MigrationPhase::freezing) {           // killed on its way
         if (p.departure->state.phase() >= MigrationPhase::mapping) old_copies_.end_what_is_left(p);

@@ -1,6 +1,5 @@
 // Routes the ptrace stops of the job's threads to the component that waits for them. It owns no state.
 // It may call the services and the other core components.
-// A DeputyThread or DeputyProcess may be gone when on_stop returns.
 #pragma once
 #include <optional>
 
@@ -14,7 +13,6 @@ class Detacher;
 class Handovers;
 class IncomingMigration;
 class JobReport;
-class KnownDescriptors;
 class Lifecycle;
 class NodeSession;
 class OldCopies;
@@ -36,13 +34,12 @@ public:
         std::function<bool(const DeputyThread&, const siginfo_t&)> holds_back;
     };
 
-    DeputyStops(Link& link, KnownDescriptors& descriptors, ProcessTable& table, DeputyInjector& injector,
-                JobReport& report, NodeSession& session, OldCopies& old_copies, SyscallServer& syscalls,
-                SignalRouter& signals, Lifecycle& lifecycle, ProgramStart& programs, Detacher& detacher,
-                Handovers& handovers, UsageWatch& usage, DeferredWork& deferred, OutgoingMigration& outgoing,
-                IncomingMigration& incoming, Termination& termination, Hooks hooks)
+    DeputyStops(Link& link, ProcessTable& table, DeputyInjector& injector, JobReport& report, NodeSession& session,
+                OldCopies& old_copies, SyscallServer& syscalls, SignalRouter& signals, Lifecycle& lifecycle,
+                ProgramStart& programs, Detacher& detacher, Handovers& handovers, UsageWatch& usage,
+                DeferredWork& deferred, OutgoingMigration& outgoing, IncomingMigration& incoming,
+                Termination& termination, Hooks hooks)
         : link_(link),
-          descriptors_(descriptors),
           table_(table),
           injector_(injector),
           report_(report),
@@ -72,7 +69,6 @@ private:
     void run_forced(Thread&);
 
     Link& link_;
-    KnownDescriptors& descriptors_;
     ProcessTable& table_;
     DeputyInjector& injector_;
     JobReport& report_;

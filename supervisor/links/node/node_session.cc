@@ -155,7 +155,7 @@ void NodeSession::watch_clocks() {
 
 // The node asks then, and so learns how its clock and ours have moved against each other.
 void NodeSession::tell_clocks() {
-    clocks_told_ = Spinner::Clock::now();
+    clocks_told_ = Clock::now();
     if (link_up_) link_.send(FrameType::clock, 0, home_clocks(0));
 }
 
@@ -174,10 +174,10 @@ void NodeSession::too_much(std::string_view limit, uint64_t most, std::string_vi
 void NodeSession::answer_first_questions(int fd, const std::function<bool()>& hear, int questions) {
     constexpr auto kLongest = std::chrono::milliseconds(2);
     constexpr int kPatienceMs = 1;
-    auto since = Spinner::Clock::now();
+    auto since = Clock::now();
     pollfd link{fd, POLLIN, 0};
-    for (int i = 0; i < questions && Spinner::Clock::now() - since < kLongest; i++)
-        if (!spinner_.wait(hear) && (poll(&link, 1, kPatienceMs) != 1 || !hear())) return;
+    for (int i = 0; i < questions && Clock::now() - since < kLongest; i++)
+        if (poll(&link, 1, kPatienceMs) != 1 || !hear()) return;
 }
 
 }  // namespace omx

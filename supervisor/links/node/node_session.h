@@ -5,7 +5,6 @@
 #include <functional>
 #include <optional>
 
-#include "protocol/event/spin.h"
 #include "protocol/transport/link.h"
 #include "supervisor/links/node/node_finder.h"
 #include "supervisor/links/node/reconnection.h"
@@ -20,6 +19,7 @@ class ProcessTable;
 
 class NodeSession {
 public:
+    using Clock = std::chrono::steady_clock;
     struct Hooks {
         std::function<bool()> hear_link;
         // Called several times a second while the node does not answer.
@@ -28,15 +28,8 @@ public:
         std::function<bool()> can_recover = [] { return false; };
     };
 
-    NodeSession(const JobSetup& setup, Loop& loop, Link& link, Spinner& spinner, ProcessTable& table, JobReport& report,
-                Hooks hooks)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          spinner_(spinner),
-          table_(table),
-          report_(report),
-          hooks_(std::move(hooks)) {}
+    NodeSession(const JobSetup& setup, Loop& loop, Link& link, ProcessTable& table, JobReport& report, Hooks hooks)
+        : setup_(setup), loop_(loop), link_(link), table_(table), report_(report), hooks_(std::move(hooks)) {}
 
     void answer_first_questions(int link, const std::function<bool()>& hear, int questions);
     void watch_clocks();
@@ -60,8 +53,8 @@ public:
     const std::string& last_words() const { return line_of_each_; }
     // For a query about /proc. The lower half is free for the id of the thread that asks.
     uint64_t new_query_id() { return ++last_query_ << 32; }
-    void tell_clocks_every(Spinner::Clock::duration period) {
-        if (Spinner::Clock::now() - clocks_told_ > period) tell_clocks();
+    void tell_clocks_every(Clock::duration period) {
+        if (Clock::now() - clocks_told_ > period) tell_clocks();
     }
 
 private:
@@ -76,7 +69,6 @@ private:
     const JobSetup& setup_;
     Loop& loop_;
     Link& link_;
-    Spinner& spinner_;
     ProcessTable& table_;
     JobReport& report_;
     Hooks hooks_;
@@ -90,7 +82,7 @@ private:
     SilenceWatch silence_{loop_, link_, silence_hooks()};
     bool has_told_of_silence_ = false, has_unhandled_loss_ = false;
     std::string line_of_each_;
-    Spinner::Clock::time_point clocks_told_ = Spinner::Clock::now();
+    Clock::time_point clocks_told_ = Clock::now();
     UniqueFd clock_set_;  // Readable when CLOCK_REALTIME has been set.
     uint64_t last_query_ = 0;
     Bytes scratch_;

@@ -26,8 +26,7 @@ void each_field(DeputyProcess& p, const auto& carry) {
 }
 
 void each_field(DeputyThread& t, const auto& carry) {
-    carry(t.slot, t.new_mask, t.reports_left, t.tells_masks, t.trap_blocked, t.faults, t.stands, t.stops_when_ready,
-          t.interrupted_wait);
+    carry(t.slot, t.new_mask, t.trap_blocked, t.faults, t.stands, t.stops_when_ready, t.interrupted_wait);
 }
 
 }  // namespace

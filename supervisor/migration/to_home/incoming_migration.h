@@ -82,7 +82,6 @@ public:
     void on_to_come(const ToComeFrame&);
     bool fill_rooms();
     void on_pages_ahead(const PagesFrame&);
-    bool receives_memory() const { return !filling_.empty(); }
 
 private:
     void lead_on(Process&);

@@ -76,7 +76,6 @@ public:
     void is_there(Process&);
     void stay(Process&, Reason);
     void take_back_lead(Thread&, std::string_view why);
-    bool sends_memory() const { return !sending_.empty(); }
 
 private:
     void keep_who_shares_files_with(const Process&);

@@ -132,16 +132,16 @@ void SlotMemory::note_growth(unsigned index) {
     slots_there_.note_results(done), big_there_.note_results(done);
 }
 
-SlotArena::SlotArena(SlotMemory& memory, unsigned slot) : memory_(memory), slot_(slot) {}
+SlotArena::SlotArena(std::shared_ptr<SlotMemory> memory, unsigned slot) : memory_(std::move(memory)), slot_(slot) {}
 SlotArena::~SlotArena() {
-    for (auto& b : bigs_) memory_.give_back(b);
+    for (auto& b : bigs_) memory_->give_back(b);
 }
 
 SlotMemory::Big SlotArena::take(size_t bytes) {
-    auto big = memory_.take_big(bytes);
+    auto big = memory_->take_big(bytes);
     if (!big.ours) return big;
     // One growth covers all of them, whatever their order: only the last matters.
-    auto growth = memory_.growth_for(big);
+    auto growth = memory_->growth_for(big);
     before.erase(before.begin(), before.begin() + static_cast<ptrdiff_t>(std::exchange(growth_ops_, growth.size())));
     before.insert(before.begin(), growth.begin(), growth.end());
     bigs_.push_back(big);
@@ -153,7 +153,7 @@ Arena::Piece SlotArena::allocate(size_t bytes, size_t alignment) {
     auto round_up = [&](size_t n) { return (n + alignment - 1) / alignment * alignment; };
     if (size_t at = round_up(used_); at + bytes <= kSlotDataBytes) {
         used_ = at + bytes;
-        return {memory_.slot_data(slot_) + at, SlotMemory::slot_address(slot_) + OMX_PAGE + at};
+        return {memory_->slot_data(slot_) + at, SlotMemory::slot_address(slot_) + OMX_PAGE + at};
     }
     // Many small pieces (a huge argument list) share chunks; each chunk costs an operation, so they double.
     if (!chunk_open_ || round_up(chunk_used_) + bytes > bigs_.back().bytes) {

@@ -67,7 +67,7 @@ private:
 // Lays out one call's buffers: in the slot's data area while they fit, else in the big area.
 class SlotArena : public Arena {
 public:
-    SlotArena(SlotMemory&, unsigned slot);
+    SlotArena(std::shared_ptr<SlotMemory>, unsigned slot);
     ~SlotArena() override;
     SlotArena(const SlotArena&) = delete;
     Piece allocate(size_t bytes, size_t alignment) override;
@@ -78,7 +78,7 @@ public:
     std::vector<SlotOp> before, after;
 
 private:
-    SlotMemory& memory_;
+    std::shared_ptr<SlotMemory> memory_;  // A removed thread's call outlives its process's use of the memory.
     unsigned slot_;
     size_t used_ = 0;        // of the slot's data area
     size_t chunk_used_ = 0;  // of the last of `bigs_`, if that is a chunk for many pieces

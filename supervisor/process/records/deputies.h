@@ -47,13 +47,10 @@ struct DeputyThread {
     struct Made { uint64_t call = 0; HomeTid tid; };
     std::array<Made, kMostThreadsAhead> last_made{};       // threads, by its own clones, the newest first
     int32_t pidfd_of_child = -1;                           // that its last clone has opened
-    bool changes_descriptors = false;                      // what it was posted may: see KnownDescriptors
     // It has been interrupted by us in the middle of a call, and makes it again at home: as it stood at that call's end.
     struct { uint64_t rip = 0, rax = 0, orig_rax = 0; } interrupted_at;
-    bool sets_actions = false;                             // likewise: what its process does at signals
+    bool sets_actions = false;                             // what it was posted may change what its process does at signals
     std::optional<uint64_t> new_mask;                      // of its guest, to be set before the next call
-    unsigned reports_left = 0;                             // replies that say whether a signal is pending: see queue_mask
-    bool tells_masks = false;                              // its guest changes its mask without waiting
     ToldCalls told;                                        // by its guest, likewise: libraries closed
     bool trap_blocked = false;                             // SIGTRAP, by its guest: see mend_trap
     std::vector<siginfo_t> faults;                         // blocked ones that an int3 has brought out: see put_faults_back
@@ -121,7 +118,7 @@ struct DeputyProcess {
     std::optional<std::string> names_from;    // its working directory as the node has it: see MetadataServer::tell_of_names
     bool shares_descriptors = false;          // its table is another process's as well: nothing is remembered of it
     std::optional<rlimit> descriptor_limit;   // to be set again when its memfd has been made
-    std::unique_ptr<SlotMemory> slots;
+    std::shared_ptr<SlotMemory> slots;
     UniqueFd pidfd;
     std::unordered_map<HomeTid, std::unique_ptr<DeputyThread>> threads;
     std::optional<uint64_t> mask_after_exec;  // blocked while the blob is put in place

@@ -39,6 +39,7 @@ struct ActiveCall {
     uint16_t restart = 0;          // As in ReplyHead.
     uint16_t woken = 0;            // The kernel's restart code after a spurious wake-up.
     bool opened = false;           // For mmap: the process was made dumpable for this call.
+    bool reads_file = false;       // Its reply may be compressed.
     // For the clone of a thread: the new thread's mailbox.
     std::optional<unsigned> child_slot;
     bool made_untraced = false;  // See Lifecycle::take_on_thread.

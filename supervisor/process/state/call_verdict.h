@@ -31,7 +31,7 @@ struct Refuse {
 
 }  // namespace verdict
 
-using CallVerdict = std::variant<verdict::Pass, verdict::Taken, verdict::Answer, verdict::Postpone, verdict::SendHome,
-                                 verdict::Refuse>;
+using CallVerdict =
+    std::variant<verdict::Pass, verdict::Taken, verdict::Answer, verdict::Postpone, verdict::SendHome, verdict::Refuse>;
 
 }  // namespace omx

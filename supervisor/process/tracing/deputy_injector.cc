@@ -16,9 +16,8 @@
 #include "protocol/syscalls/table.h"
 #include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
-#include "supervisor/process/open_files/descriptors.h"
+#include "loader/os/local_files.h"
 #include "supervisor/process/records/dispositions.h"
-#include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
 
 namespace omx {
@@ -64,7 +63,6 @@ void hand_over(Slot& slot, uint32_t state) {
 }
 
 void DeputyInjector::post(Thread& t, const std::vector<SlotOp>& ops, bool async) {
-    t.changes_descriptors = descriptors_.before(t.process->pid, ops);
     t.sets_actions = std::ranges::find(ops, uint32_t{SYS_rt_sigaction}, &SlotOp::nr) != ops.end();
     if (t.sets_actions) t.process->actions.reset();
     for (auto& o : ops)
@@ -92,25 +90,16 @@ void DeputyInjector::post_ours(Thread& t, const std::vector<SlotOp>& ops, bool a
 bool DeputyInjector::wait_inline(Thread& t, int64_t patience_us) {
     auto& slot = t.process->slots->slot(t.slot);
     std::atomic_ref state(slot.state);
-    // Looked at for a moment before sleeping: that costs the deputy no wake-up and us no timer. On one CPU with it the
-    // first look lets it run.
-    if (deputy_spinner_.wait([&] { return state.load() != OMX_POSTED_WATCHED; })) return true;
     std::atomic_ref(slot.watcher).store(1);      // full barrier: the deputy sees it, or we see that it is done
-    auto slept_at = Spinner::Clock::now(), until = slept_at + microseconds(patience_us);
+    auto until = steady_clock::now() + microseconds(patience_us);
     while (state.load() == OMX_POSTED_WATCHED) {
         auto left = duration_cast<nanoseconds>(until - steady_clock::now()).count();
         if (left <= 0) break;
         timespec timeout{0, left};
         futex(slot.state, FUTEX_WAIT, OMX_POSTED_WATCHED, &timeout);
     }
-    deputy_spinner_.slept(Spinner::Clock::now() - slept_at);
-    return !leave_to_report(t);
-}
-
-// False: it is done already.
-bool leave_to_report(DeputyThread& t) {
     uint32_t expected = OMX_POSTED_WATCHED;
-    return std::atomic_ref(t.process->slots->slot(t.slot).state).compare_exchange_strong(expected, OMX_POSTED_ASYNC);
+    return !state.compare_exchange_strong(expected, OMX_POSTED_ASYNC);
 }
 
 // The thread that ends a process: an idle one if there is one, never one that has ended itself (a leader that called
@@ -237,18 +226,6 @@ uint64_t own_data(DeputyThread& t, const void* data, size_t bytes, size_t offset
 
 uint64_t own_place(const DeputyThread& t) {
     return (SlotMemory::slot_address(t.slot) + (OMX_SLOT_BYTES - OMX_PAGE)).value;
-}
-
-void DeputyInjector::join(MigrationRegistry& registry) {
-    // What is known of descriptors holds only while every call of the process passes through post.
-    registry.add({
-        .resume = [this](Process& p, Resumption how) {
-            if (how == Resumption::left_home || how == Resumption::came_home) descriptors_.forget(p.pid);
-        },
-        .inherit = [this](Process& parent, Process& child) {
-            if (child.shares_descriptors) descriptors_.forget(parent.pid);
-        },
-        .forget = [this](Process& p, ProgramEnd) { descriptors_.forget(p.pid); }});
 }
 
 // Sees to its stops, and to nothing else, while `is_at_it`. Not while its process is stopped or held: that may last.

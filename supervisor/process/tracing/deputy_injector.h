@@ -1,19 +1,15 @@
-// Makes deputies run system calls, through their mailboxes or by ptrace. It owns the budget for busy-waiting on a
-// deputy. A stop or exit that it meets on the way runs a hook at once, so a DeputyThread may be gone when a call
-// returns.
+// Makes deputies run system calls, through their mailboxes or by ptrace. A stop or exit that it meets on the
+// way runs a hook at once, so a thread may have ended when a call returns.
 #pragma once
 #include <functional>
 #include <optional>
 #include <vector>
 
 #include "loader/tracing/tracee.h"
-#include "protocol/event/spin.h"
 #include "supervisor/process/records/deputies.h"
 
 namespace omx {
 
-class KnownDescriptors;
-class MigrationRegistry;
 class ProcessTable;
 
 class DeputyInjector {
@@ -24,10 +20,8 @@ public:
         std::function<void(HomeTid, int status)> on_status;
     };
 
-    DeputyInjector(KnownDescriptors& descriptors, ProcessTable& table, Hooks hooks)
-        : descriptors_(descriptors), table_(table), hooks_(std::move(hooks)) {}
+    DeputyInjector(ProcessTable& table, Hooks hooks) : table_(table), hooks_(std::move(hooks)) {}
 
-    void join(MigrationRegistry&);
     void post(Thread&, const std::vector<SlotOp>&, bool async);
     void post_ours(Thread&, const std::vector<SlotOp>&, bool async = true);
     bool wait_inline(Thread&, int64_t patience_us);
@@ -44,15 +38,11 @@ public:
     void pass_on(HomeTid tid, int status) const { hooks_.on_status(tid, status); }
 
 private:
-    KnownDescriptors& descriptors_;
     ProcessTable& table_;
     Hooks hooks_;
-
-    Spinner deputy_spinner_{std::chrono::microseconds(30)};
 };
 
 void hand_over(Slot&, uint32_t state);
-bool leave_to_report(DeputyThread&);
 void unpark(DeputyThread&);
 bool interrupt(DeputyThread&);
 DeputyThread& ending_thread(DeputyProcess&);

@@ -24,7 +24,7 @@ public:
 
     void on_call_stop(HomeTid, const user_regs_struct&);
     void on_announcement(HomeTid tid, uint64_t stack) { announced_.add(tid, stack); }
-    // Behind a successful call. Returns false if the thread has left its stop, and its record may be gone.
+    // Behind a successful call. Returns false if the thread has left its stop.
     bool arm_if_due(DeputyThread&, const user_regs_struct&, const ProcessTable&, DeputyInjector&,
                     const std::function<bool()>& needs_only_own_time);
     // At the first stop of a child. Gives null if it has to begin without.

@@ -4,9 +4,9 @@
 #include <sys/socket.h>
 #include <sys/syscall.h>
 
+#include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
 #include "remote/process/records/guest_process_memory.h"
-#include "supervisor/process/open_files/descriptors.h"
 #include "supervisor/process/tracing/injected_calls.h"
 #include "supervisor/programs/policy/landlock.h"
 

@@ -18,7 +18,7 @@ public:
     ExecAdditions(DeputyInjector& injector, HomePid pid, JobPolicy::AfterExec stop)
         : injector_(injector), pid_(pid), stop_(stop) {}
 
-    // Empty if the process could not open it. After either call its record may be gone.
+    // Empty if the process could not open it. After either call it may have ended.
     std::optional<File> give_file(std::string_view content);
     bool map_code_page(uint64_t address);
     [[nodiscard]] JobPolicy::AfterExec stop() const { return stop_; }
