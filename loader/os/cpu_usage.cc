@@ -6,16 +6,14 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/descriptor_io.h"
+#include "protocol/base/words.h"
 
 namespace omx {
 
 std::string read_proc_file(const std::string& path) { return read_text_file(path).value_or(""); }
 
 std::vector<std::string> records_of(HomePid pid, std::string_view file, char separator) {
-    std::istringstream text(read_proc_file(fmt::format("/proc/{}/{}", pid.value, file)));
-    std::vector<std::string> records;
-    for (std::string record; std::getline(text, record, separator);) records.push_back(record);
-    return records;
+    return split(read_proc_file(fmt::format("/proc/{}/{}", pid.value, file)), separator);
 }
 
 std::string variable_of(HomePid pid, std::string_view name) {

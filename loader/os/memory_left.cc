@@ -15,17 +15,10 @@ namespace {
 using Path = std::filesystem::path;
 constexpr uint64_t kNoLimit = std::numeric_limits<int64_t>::max();
 
-// nullopt also for "max".
-std::optional<uint64_t> number_in(const Path& path) {
-    uint64_t number = 0;
-    return std::ifstream(path) >> number ? std::optional(number) : std::nullopt;
-}
-
 // The kernel's Documentation/admin-guide: cgroup-v2.rst, cgroup-v1/memory.rst. `line`: what /proc/PID/cgroup has in front of the name.
-struct Controller { const char *line, *mount, *limit, *soft_limit, *used, *inactive_files, *active_files; };
-constexpr Controller kControllers[] = {
-    {"0::/", "sys/fs/cgroup", "memory.max", "memory.high", "memory.current", "inactive_file", "active_file"},
-    {":memory:/", "sys/fs/cgroup/memory", "memory.limit_in_bytes", nullptr, "memory.usage_in_bytes", "total_inactive_file", "total_active_file"}};
+struct Controller { const char *line, *mount, *limit; bool is_unified; };
+constexpr Controller kControllers[] = {{"0::/", "sys/fs/cgroup", "memory.max", true},
+                                       {":memory:/", "sys/fs/cgroup/memory", "memory.limit_in_bytes", false}};
 
 // The file's first line is "some avg10=0.00 avg60=0.00 avg300=0.00 total=0".
 std::optional<uint64_t> stalled_in(const Path& path) {
@@ -35,12 +28,10 @@ std::optional<uint64_t> stalled_in(const Path& path) {
 }
 
 void narrow_to_group(MemoryStatus& status, uint64_t of_machine, const Controller& c, const Path& group) {
-    auto limit = number_in(group / c.limit).value_or(kNoLimit);
-    if (c.soft_limit) limit = std::min(limit, number_in(group / c.soft_limit).value_or(kNoLimit));
-    auto used = limit < of_machine ? number_in(group / c.used) : std::nullopt;
+    auto limit = kernel_setting(group / c.limit, kNoLimit);
+    if (c.is_unified) limit = std::min(limit, kernel_setting(group / "memory.high", kNoLimit));
+    auto used = limit < of_machine ? cgroup_memory_in_use(group, c.is_unified) : std::nullopt;
     if (!used) return;
-    auto stat = read_text_file(group / "memory.stat").value_or("");
-    for (auto cache : {c.inactive_files, c.active_files}) *used -= std::min(*used, field_number(stat, cache).value_or(0));
     status.total = std::min(status.total, limit);
     status.available = std::min(status.available, limit - std::min(limit, *used));
     if (status.domain) return;
@@ -48,6 +39,15 @@ void narrow_to_group(MemoryStatus& status, uint64_t of_machine, const Controller
     status.stalled_us = stalled_in(group / "memory.pressure").value_or(status.stalled_us);
 }
 }  // namespace
+
+std::optional<uint64_t> cgroup_memory_in_use(const Path& group, bool is_unified) {
+    auto used = number_in_file(group / (is_unified ? "memory.current" : "memory.usage_in_bytes"));
+    if (!used) return used;
+    auto stat = read_text_file(group / "memory.stat").value_or("");
+    for (std::string cache : {"inactive_file", "active_file"})
+        *used -= std::min(*used, field_number(stat, is_unified ? cache : "total_" + cache).value_or(0));
+    return used;
+}
 
 MemoryStatus memory_status(HomePid pid, const Path& root) {
     MemoryStatus status{.stalled_us = stalled_in(root / "proc/pressure/memory").value_or(0)};

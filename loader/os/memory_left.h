@@ -3,6 +3,7 @@
 #pragma once
 #include <cstdint>
 #include <filesystem>
+#include <optional>
 
 #include "protocol/base/types.h"
 
@@ -20,6 +21,9 @@ struct MemoryStatus {
 MemoryStatus memory_status(HomePid, const std::filesystem::path& root = "/");
 // Bytes that a process could still get, swap included.
 uint64_t memory_left(HomePid, const std::filesystem::path& root = "/");
+
+// Of a cgroup's directory, in the unified hierarchy or the old one. File caches count as free.
+std::optional<uint64_t> cgroup_memory_in_use(const std::filesystem::path&, bool is_unified);
 
 constexpr std::string_view kNoMemoryLeft = "home has not enough memory left";
 

@@ -1,24 +1,19 @@
 #include "loader/os/scheduling.h"
 #include <algorithm>
-#include <fstream>
 #include <sched.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include "loader/os/text_scan.h"
+#include "protocol/base/descriptor_io.h"
 
 namespace omx {
 namespace {
 
 constexpr size_t kMostMemoryNodes = 1024;
 
-std::optional<CpuSet> listed(const std::string& path) {
-    std::ifstream file(path);
-    std::string line;
-    if (!std::getline(file, line)) return std::nullopt;
-    return parse_cpu_list(line);
-}
+std::optional<CpuSet> listed(const std::string& path) { return parse_cpu_list(first_line(path)); }
 
 // One more than the greatest; 0: it is empty.
 uint32_t end_of(const CpuSet& set) {

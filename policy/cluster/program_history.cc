@@ -1,7 +1,8 @@
 #include "policy/cluster/program_history.h"
 
 #include <algorithm>
-#include <charconv>
+
+#include "protocol/base/words.h"
 
 namespace omx {
 namespace {
@@ -9,16 +10,13 @@ namespace {
 constexpr std::string_view kForecastHeader = "omxsup programs 1";
 
 std::string_view take_line(std::string_view& text) {
-    auto line = text.substr(0, text.find('\n'));
-    text.remove_prefix(std::min(text.size(), line.size() + 1));
+    auto line = take_until(text, '\n');
     if (line.ends_with('\r')) line.remove_suffix(1);
     return line;
 }
 
 bool take_measure(std::string_view& line, float& value) {
-    auto [end, error] = std::from_chars(line.begin(), line.end(), value);
-    if (error != std::errc() || end == line.end() || *end != ' ') return false;
-    line = {end + 1, line.end()};
+    value = parse_number<float>(take_until(line, ' ')).value_or(-1);
     return value >= 0 && value <= codec::kMaxMeasure;
 }
 

@@ -1,35 +1,29 @@
 #include "policy/files/accounts.h"
 
-#include <charconv>
 #include <limits>
-#include <sstream>
 
 #include "loader/os/cpu_usage.h"
 #include "policy/files/name_service.h"
+#include "protocol/base/words.h"
 
 namespace omx {
 namespace {
 
 std::optional<uint32_t> parse_id(const std::string& digits) {
     constexpr auto kNoId = std::numeric_limits<uint32_t>::max();
-    uint32_t id = 0;
-    auto [end, error] = std::from_chars(digits.data(), digits.data() + digits.size(), id);
-    if (error != std::errc() || end != digits.data() + digits.size() || id == kNoId) return std::nullopt;
-    return id;
+    const auto id = parse_number<uint32_t>(digits);
+    return id == kNoId ? std::nullopt : id;
 }
 
 }  // namespace
 
 Accounts::Accounts(const std::string& text, std::string database) : database_(std::move(database)) {
-    std::istringstream lines(text);
-    for (std::string line; std::getline(lines, line);) {
-        std::istringstream fields(line);
-        std::string name, password, digits;
-        for (auto* field : {&name, &password, &digits}) std::getline(fields, *field, ':');
-        if (auto id = parse_id(digits)) {
-            ids_.emplace(name, *id);
-            names_.emplace(*id, name);
-        }
+    for (const auto& line : split(text)) {
+        const auto fields = split(line, ':');
+        const auto id = fields.size() > 2 ? parse_id(fields[2]) : std::nullopt;
+        if (!id) continue;
+        ids_.emplace(fields[0], *id);
+        names_.emplace(*id, fields[0]);
     }
 }
 

@@ -10,6 +10,7 @@
 #include <optional>
 
 #include "protocol/base/child_process.h"
+#include "protocol/base/waiting.h"
 
 namespace omx {
 namespace {
@@ -25,9 +26,7 @@ std::optional<std::string> read_entry(int input) {
     auto deadline = Clock::now() + kPatience;
     std::array<char, 4096> text{};
     for (size_t have = 0;;) {
-        auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
-        if (left <= 0) return std::nullopt;
-        if (pollfd ready{input, POLLIN, 0}; poll(&ready, 1, static_cast<int>(left)) <= 0) continue;
+        if (!await_events(input, POLLIN, deadline)) return std::nullopt;
         auto got = read(input, text.data() + have, text.size() - have);
         if (got <= 0) return std::string();
         std::string_view all(text.data(), have += static_cast<size_t>(got));

@@ -2,13 +2,12 @@
 
 #include <fmt/core.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
-#include <sys/un.h>
 
 #include <algorithm>
 #include <cerrno>
 
 #include "protocol/base/descriptor_io.h"
+#include "protocol/base/unix_socket.h"
 
 namespace omx {
 
@@ -41,11 +40,8 @@ std::optional<UniqueFd> Allowance::take() const {
     // Processes begin at different tickets, so that most find a free one at once.
     auto first = static_cast<uint64_t>(getpid());
     for (uint64_t tried = 0; ticket && tried < count; tried++) {
-        sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
-        auto name = fmt::format("omxsup-allowance/{}/{}/{}", user, name_, (first + tried) % count);
-        auto bytes = offsetof(sockaddr_un, sun_path) + 1 + name.copy(&address.sun_path[1], sizeof address.sun_path - 1);
-        if (bind(ticket.get(), reinterpret_cast<const sockaddr*>(&address), static_cast<socklen_t>(bytes)) == 0)
-            return ticket;
+        auto name = fmt::format("@omxsup-allowance/{}/{}/{}", user, name_, (first + tried) % count);
+        if (attach_socket(ticket.get(), name, bind)) return ticket;
         if (errno != EADDRINUSE) break;
     }
     return std::nullopt;

@@ -2,9 +2,12 @@
 
 #include <fcntl.h>
 #include <poll.h>
+#include <sys/mman.h>
 
 #include <array>
 #include <charconv>
+
+#include "protocol/base/waiting.h"
 
 namespace omx {
 
@@ -46,20 +49,20 @@ std::string first_line(const std::string& path) {
     return text.substr(0, text.find('\n'));
 }
 
-uint64_t kernel_setting(const std::string& path, uint64_t otherwise) {
-    auto text = first_line(path);
-    std::from_chars(text.data(), text.data() + text.size(), otherwise);
-    return otherwise;
+std::optional<uint64_t> number_in_file(const std::string& path) {
+    const auto text = first_line(path);
+    uint64_t number = 0;
+    return std::from_chars(text.data(), text.data() + text.size(), number).ec == std::errc() ? std::optional(number)
+                                                                                             : std::nullopt;
 }
 
 Status write_text(int fd, std::string_view text, std::string_view failure) {
     while (!text.empty()) {
         auto written = write(fd, text.data(), text.size());
-        pollfd room{fd, POLLOUT, 0};
         if (written >= 0)
             text.remove_prefix(static_cast<size_t>(written));
         else if (errno == EAGAIN)  // The program may have made a shared standard error non-blocking.
-            poll(&room, 1, -1);
+            await_events(fd, POLLOUT);
         else if (errno != EINTR)
             return fail_errno(failure);
     }
@@ -72,6 +75,34 @@ Status write_text_file(const std::string& path, std::string_view text) {
     if (file && write(file.get(), text.data(), text.size()) == std::ssize(text)) return {};
     const int error = errno;
     return fail_errno("can't write " + path, error);
+}
+
+Status replace_file(const std::string& path, std::string_view text, std::string_view failure,
+                    const std::function<bool(int)>& finish) {
+    auto draft = (path + ".XXXXXX").append(kDraftSuffix);
+    const int file = mkostemps(draft.data(), kDraftSuffix.size(), O_CLOEXEC);
+    if (file < 0) return fail_errno(failure);
+    auto done = write_text(file, text, failure);
+    if (done && finish && !finish(file)) done = fail_errno(failure);
+    // NFS reports a full disk only at the close.
+    if (close(file) < 0 && done) done = fail_errno(failure);
+    if (done && rename(draft.c_str(), path.c_str()) < 0) done = fail_errno(failure);
+    if (!done) unlink(draft.c_str());
+    return done;
+}
+
+Result<UniqueFd> make_memory_file(const char* name, View content) {
+    UniqueFd file(memfd_create(name, MFD_CLOEXEC));
+    if (!file || write(file.get(), content.data(), content.size()) != std::ssize(content)) return fail_errno(name);
+    return file;
+}
+
+Result<Bytes> read_memory_file(int fd, size_t most_bytes) {
+    const auto size = lseek(fd, 0, SEEK_END);
+    if (size < 0 || std::cmp_greater(size, most_bytes)) return fail_errno("lseek", size < 0 ? errno : EFBIG);
+    Bytes content(static_cast<size_t>(size));
+    if (pread(fd, content.data(), content.size(), 0) != size) return fail_errno("pread");
+    return content;
 }
 
 }  // namespace omx

@@ -1,18 +1,12 @@
 #include "protocol/base/words.h"
 
 #include <algorithm>
+#include <array>
 #include <cctype>
-#include <charconv>
 #include <cmath>
 
 namespace omx {
 namespace {
-
-std::string_view stripped(std::string_view text) {
-    constexpr std::string_view kBlanks = " \t\r\n";
-    text.remove_prefix(std::min(text.find_first_not_of(kBlanks), text.size()));
-    return text.substr(0, text.find_last_not_of(kBlanks) + 1);
-}
 
 // The power of two that a unit stands for.
 std::optional<unsigned> shift_of(const std::string& unit) {
@@ -42,6 +36,33 @@ size_t edit_distance(std::string_view a, std::string_view b) {
 
 }  // namespace
 
+std::string_view stripped(std::string_view text, std::string_view blanks) {
+    text.remove_prefix(std::min(text.find_first_not_of(blanks), text.size()));
+    return text.substr(0, text.find_last_not_of(blanks) + 1);
+}
+
+std::string_view take_until(std::string_view& text, char separator) {
+    const auto part = text.substr(0, text.find(separator));
+    text.remove_prefix(std::min(text.size(), part.size() + 1));
+    return part;
+}
+
+std::vector<std::string> split(std::string_view text, char separator) {
+    std::vector<std::string> parts;
+    while (!text.empty()) parts.emplace_back(take_until(text, separator));
+    return parts;
+}
+
+std::string counted(uint64_t count, std::string_view noun, std::string_view plural_ending) {
+    return std::to_string(count).append(" ").append(noun).append(count == 1 ? "" : plural_ending);
+}
+
+std::string as_local_time(std::time_t time, const char* format) {
+    std::tm parts{};
+    std::array<char, 64> text{};
+    return localtime_r(&time, &parts) && std::strftime(text.data(), text.size(), format, &parts) ? text.data() : "?";
+}
+
 std::string lower_case(std::string_view text) {
     std::string lower(text);
     for (char& c : lower) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
@@ -54,12 +75,8 @@ std::string did_you_mean(std::string_view typed, std::span<const std::string> kn
 }
 
 std::vector<std::string> split_list(std::string_view list) {
-    std::vector<std::string> items;
-    for (list = stripped(list); !list.empty();) {
-        auto item = list.substr(0, list.find(','));
-        items.emplace_back(stripped(item));
-        list.remove_prefix(std::min(item.size() + 1, list.size()));
-    }
+    auto items = split(stripped(list), ',');
+    for (auto& item : items) item = std::string(stripped(item));
     return items;
 }
 

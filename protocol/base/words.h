@@ -1,6 +1,8 @@
-// Single words of a command line or a policy file, read as people type them.
+// Words and numbers in text, as people type and read them.
 #pragma once
+#include <charconv>
 #include <cstdint>
+#include <ctime>
 #include <optional>
 #include <span>
 #include <string>
@@ -8,6 +10,20 @@
 #include <vector>
 
 namespace omx {
+
+std::string_view stripped(std::string_view, std::string_view blanks = " \t\r\n");
+// Removes the first part and its separator from `text`, and returns that part.
+std::string_view take_until(std::string_view& text, char separator);
+// A separator at the end begins no further part.
+std::vector<std::string> split(std::string_view, char separator = '\n');
+
+// Nothing unless all of the text is one decimal number that fits.
+template <class Number>
+std::optional<Number> parse_number(std::string_view text) {
+    Number number{};
+    const auto [end, error] = std::from_chars(text.begin(), text.end(), number);
+    return error == std::errc() && end == text.end() ? std::optional(number) : std::nullopt;
+}
 
 // Splits at commas and strips the blanks around each item. A comma at the end is ignored.
 std::vector<std::string> split_list(std::string_view);
@@ -21,5 +37,9 @@ std::string_view closest_word(std::string_view typed, std::span<const std::strin
 std::string did_you_mean(std::string_view typed, std::span<const std::string> known);
 
 std::string lower_case(std::string_view);
+// As in "1 guest" or "2 guests".
+std::string counted(uint64_t count, std::string_view noun, std::string_view plural_ending = "s");
+// As strftime(3) writes it, or "?".
+std::string as_local_time(std::time_t, const char* format = "%F %T");
 
 }  // namespace omx

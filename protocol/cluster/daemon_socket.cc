@@ -1,12 +1,12 @@
 #include "protocol/cluster/daemon_socket.h"
 
-#include <sys/socket.h>
 #include <sys/un.h>
 
 #include <cstdlib>
 #include <filesystem>
 #include <map>
 
+#include "protocol/base/unix_socket.h"
 #include "protocol/cluster/system_service.h"
 
 namespace omx {
@@ -15,20 +15,10 @@ namespace {
 constexpr int kPatienceMs = 5000;
 constexpr size_t kMaxQueuedBytes = 4 << 20;
 
-struct SocketName {
-    sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
-    socklen_t size = 0;
-    [[nodiscard]] const sockaddr* get() const { return reinterpret_cast<const sockaddr*>(&address); }
-};
-
-Result<SocketName> parse_name(const std::string& text) {
-    SocketName name;
-    if (text.size() >= sizeof name.address.sun_path)
-        return fail(fmt::format("$OMXSUP_DAEMON may have {} bytes at most", sizeof name.address.sun_path - 1));
-    text.copy(name.address.sun_path, text.size());
-    if (text.starts_with('@')) name.address.sun_path[0] = '\0';
-    name.size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + text.size());
-    return name;
+Status check_length(const std::string& name) {
+    constexpr size_t kMostBytes = sizeof(sockaddr_un::sun_path) - 1;
+    return name.size() > kMostBytes ? fail(fmt::format("$OMXSUP_DAEMON may have {} bytes at most", kMostBytes))
+                                    : Status();
 }
 
 UniqueFd new_socket() { return UniqueFd(socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0)); }
@@ -44,11 +34,8 @@ Result<DaemonMessage> message_in(const Frame& frame) {
 }
 
 Result<DaemonMessage> exchange(const DaemonMessage& message, const std::string& name, bool has_answer) {
-    auto socket = connect_to_daemon(name);
-    if (!socket) return std::unexpected(socket.error());
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) return std::unexpected(loop.error());
-    Link link(plain_channel(std::move(*socket)), **loop);
+    auto socket = OMX_VALUE(connect_to_daemon(name));
+    Link link(plain_channel(std::move(socket)), Loop::none());
     link.send(FrameType::daemon, 0, message);
     OMX_TRY(link.flush(kPatienceMs));
     if (!has_answer) return DaemonMessage{};
@@ -77,10 +64,9 @@ std::string own_daemon_socket_name() {
 
 Result<UniqueFd> listen_as_daemon(const std::string& text) {
     if (!text.starts_with('@')) return listen_on({.is_unix = true, .host = text});
-    auto name = parse_name(text);
-    if (!name) return std::unexpected(name.error());
+    OMX_TRY(check_length(text));
     auto socket = new_socket();
-    if (!socket || bind(socket.get(), name->get(), name->size) < 0 || listen(socket.get(), SOMAXCONN) < 0)
+    if (!socket || !attach_socket(socket.get(), text, bind) || listen(socket.get(), SOMAXCONN) < 0)
         return fail_errno("can't listen on " + text);
     return socket;
 }
@@ -91,10 +77,9 @@ UniqueFd accept_daemon_client(int listener, bool takes_any_user) {
 }
 
 Result<UniqueFd> connect_to_daemon(const std::string& text) {
-    auto name = parse_name(text);
-    if (!name) return std::unexpected(name.error());
+    OMX_TRY(check_length(text));
     auto socket = new_socket();
-    if (!socket || connect(socket.get(), name->get(), name->size) < 0) {
+    if (!socket || !attach_socket(socket.get(), text, connect)) {
         if (errno != ECONNREFUSED && errno != ENOENT) return fail_errno("can't reach the daemon at " + text);
         return fail(
             "this machine is in no cluster, or its node is stopped: make a cluster with `omxsup cluster init`, start "
@@ -175,12 +160,8 @@ std::vector<MemberRow> members_of_cluster() {
 }
 
 Result<pid_t> daemon_pid(const std::string& name) {
-    auto socket = connect_to_daemon(name);
-    if (!socket) return std::unexpected(socket.error());
-    ucred daemon{};
-    socklen_t size = sizeof daemon;
-    if (getsockopt(socket->get(), SOL_SOCKET, SO_PEERCRED, &daemon, &size) != 0)
-        return fail_errno("can't find the node");
+    const auto socket = OMX_VALUE(connect_to_daemon(name));
+    const auto daemon = OMX_VALUE(peer_credentials(socket.get()));
     return daemon.pid;
 }
 

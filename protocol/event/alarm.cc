@@ -7,15 +7,11 @@ namespace omx {
 
 using namespace std::chrono;
 
-Alarm::~Alarm() {
-    if (timer_) loop_.unwatch_readable(timer_.get());
-}
-
 bool Alarm::ring_in(nanoseconds time) {
     if (!timer_) {
-        timer_.reset(timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC));
-        if (!timer_) return false;
-        loop_.watch_readable(timer_.get(), [this] { rings(); });
+        UniqueFd timer(timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC));
+        if (!timer) return false;
+        timer_.watch(std::move(timer), [this] { rings(); });
     }
     time = std::max(time, nanoseconds(1));             // 0 would switch it off
     itimerspec when{{}, {time / seconds(1), (time % seconds(1)).count()}};

@@ -1,18 +1,14 @@
 // Something that a loop does once, some time from now (by CLOCK_MONOTONIC, timerfd_create(2)). Costs a descriptor from
 // when it is first set.
 #pragma once
-#include "protocol/event/loop.h"
-#include "protocol/base/unique_fd.h"
+#include "protocol/event/watched_fd.h"
 #include <chrono>
 
 namespace omx {
 
 class Alarm {
 public:
-    Alarm(Loop& loop, Loop::Handler handler) : loop_(loop), handler_(std::move(handler)) {}
-    ~Alarm();
-    Alarm(const Alarm&) = delete;
-    Alarm& operator=(const Alarm&) = delete;
+    Alarm(Loop& loop, Loop::Handler handler) : handler_(std::move(handler)), timer_(loop) {}
 
     // From now on so long, instead of whatever was set before. False: no descriptor is to be had, it won't ring.
     bool ring_in(std::chrono::nanoseconds);
@@ -21,9 +17,8 @@ public:
 private:
     void rings();
 
-    Loop& loop_;
     Loop::Handler handler_;
-    UniqueFd timer_;
+    WatchedFd timer_;
     bool set_ = false;
 };
 

@@ -16,6 +16,18 @@ Result<std::unique_ptr<Loop>> Loop::make(LoopKind kind) {
     return loop;
 }
 
+Loop& Loop::none() {
+    static struct : Loop {
+        void watch_readable(int, Handler) override {}
+        void watch_writable(int, Handler) override {}
+        void unwatch_readable(int) override {}
+        void unwatch_writable(int) override {}
+        Result<bool> run_once(int64_t) override { return fail("there is no event loop"); }
+        const char* kind() const override { return "none"; }
+    } loop;
+    return loop;
+}
+
 Status Loop::watch_children(Handler handler) {
     unwatch_children();
     child_signals_ = signals_of_children();

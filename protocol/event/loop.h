@@ -12,12 +12,18 @@
 namespace omx {
 
 enum class LoopKind { automatic, io_uring, epoll };
+// By the value of --link.
+constexpr LoopKind loop_kind_named(std::string_view name) {
+    return name == "epoll" ? LoopKind::epoll : name == "io_uring" ? LoopKind::io_uring : LoopKind::automatic;
+}
 
 class Loop {
 public:
     using Handler = std::function<void()>;
     // `automatic` tries io_uring and falls back to epoll.
     static Result<std::unique_ptr<Loop>> make(LoopKind kind = LoopKind::automatic);
+    // For a Link that is used only through calls that block. It watches nothing, so any thread may use it.
+    static Loop& none();
     virtual ~Loop() = default;
 
     // Level-triggered: the handler is called again while the descriptor stays readable. It may watch and unwatch

@@ -1,16 +1,11 @@
 #include "protocol/security/handshakes.h"
 
-#include <poll.h>
-
 #include "protocol/security/hex.h"
 #include "protocol/security/voucher.h"
 
 namespace omx {
 
 namespace {
-
-using Clock = std::chrono::steady_clock;
-using Deadline = TlsChannel::Deadline;
 
 constexpr std::chrono::seconds kJoinPatience{10};
 
@@ -25,24 +20,12 @@ TlsChannel::Made shake_hands(UniqueFd socket, const Result<TlsContext>& context,
     return std::unexpected(Error{fmt::format("has shown no key ({})", shaken.error().what), kSpeaksNoTls});
 }
 
-// What follows kGateAccepts.
-Result<std::string> await_answer(TlsChannel& channel, Deadline deadline) {
-    for (std::string line;;) {
-        auto whole = receive_line(channel, line);
-        if (!whole) return fail("has closed the connection");
-        if (*whole && line.starts_with(kGateAccepts)) return line.substr(1);
-        if (*whole) return fail("refuses: " + printable(line.substr(line.empty() ? 0 : 1)));
-        auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
-        pollfd readable{channel.fd(), POLLIN, 0};
-        if (left <= 0 || poll(&readable, 1, static_cast<int>(left)) == 0) return fail("did not answer in time");
-    }
-}
-
 // OpenSSL cannot hand a connection to another process, so the gate and the worker each make a handshake.
 Result<std::unique_ptr<Channel>> reach_worker(TlsChannel& gate, const Admission& node, Deadline deadline,
                                               unsigned patience_s) {
     if (node.role != MemberRole::node) return fail("is admitted only to submit jobs");
-    OMX_TRY(await_answer(gate, deadline));
+    std::string pending;
+    OMX_TRY(await_answer(gate, pending, deadline));
     auto secret = gate.export_secret();
     auto link = secret ? TlsChannel::with_secret(gate.release(), {*secret, node.member}, TlsSide::client,
                                                  kFirstConnection, patience_s)
@@ -58,11 +41,10 @@ Result<std::unique_ptr<Channel>> reach_worker(TlsChannel& gate, const Admission&
 
 Result<ReachedGate> reach_gate(UniqueFd socket, const Result<TlsContext>& context, std::string_view purpose,
                                const PublicKey& cluster, std::span<const Revocation> revocations, Deadline deadline) {
-    auto channel = shake_hands(std::move(socket), context, purpose, deadline);
-    auto peer = channel ? (*channel)->peer() : std::unexpected(channel.error());
-    auto admission = peer ? peer->admitted_by(cluster, revocations) : std::unexpected(peer.error());
-    if (!admission) return std::unexpected(admission.error());
-    return ReachedGate{std::move(*channel), std::move(*admission)};
+    auto channel = OMX_VALUE(shake_hands(std::move(socket), context, purpose, deadline));
+    const auto peer = OMX_VALUE(channel->peer());
+    auto admission = OMX_VALUE(peer.admitted_by(cluster, revocations));
+    return ReachedGate{std::move(channel), std::move(admission)};
 }
 
 Status send_line(TlsChannel& channel, std::string_view text) {
@@ -84,10 +66,32 @@ Result<bool> receive_line(TlsChannel& channel, std::string& line) {
     return true;
 }
 
+Result<std::string> await_line(TlsChannel& channel, std::string& pending, Deadline deadline) {
+    for (std::array<char, kMaxGateLineBytes> text{}; !pending.contains('\n');) {
+        if (pending.size() > kMaxGateLineBytes) return fail("has sent a line that is too long");
+        const auto got = channel.receive(text.data(), text.size());
+        if (got > 0)
+            pending.append(text.data(), static_cast<size_t>(got));
+        else if (got != -EAGAIN)
+            return fail("has closed the connection");
+        else if (!channel.await_input(deadline))
+            return fail("did not answer in time");
+    }
+    auto line = pending.substr(0, pending.find('\n'));
+    pending.erase(0, line.size() + 1);
+    return line.empty() ? fail("has sent an empty line") : Result<std::string>(line);
+}
+
+Result<std::string> await_answer(TlsChannel& channel, std::string& pending, Deadline deadline) {
+    const auto line = OMX_VALUE(await_line(channel, pending, deadline));
+    if (line.front() != kGateAccepts) return fail("refuses: " + printable(line.substr(1)));
+    return line.substr(1);
+}
+
 Result<std::unique_ptr<Channel>> open_secure_link(UniqueFd socket, const MemberIdentity& own,
                                                   std::span<const Revocation> revocations, int timeout_ms,
                                                   unsigned patience_s) {
-    auto deadline = Clock::now() + std::chrono::milliseconds(timeout_ms);
+    auto deadline = deadline_in(std::chrono::milliseconds(timeout_ms));
     auto gate = reach_gate(std::move(socket), TlsContext::with_key(own.key, &own.admission), kForJob, own.cluster,
                            revocations, deadline);
     if (!gate) return std::unexpected(gate.error());
@@ -97,7 +101,7 @@ Result<std::unique_ptr<Channel>> open_secure_link(UniqueFd socket, const MemberI
 // The user's key is made for this connection, and proves nothing.
 Result<std::unique_ptr<Channel>> open_vouched_link(UniqueFd socket, uid_t service, int timeout_ms,
                                                    unsigned patience_s) {
-    auto deadline = Clock::now() + std::chrono::milliseconds(timeout_ms);
+    auto deadline = deadline_in(std::chrono::milliseconds(timeout_ms));
     auto key = SigningKey::generate();
     auto context = key ? TlsContext::with_key(*key, nullptr) : std::unexpected(key.error());
     auto gate = shake_hands(std::move(socket), context, kForUser, deadline);
@@ -114,7 +118,7 @@ Result<std::unique_ptr<Channel>> open_vouched_link(UniqueFd socket, uid_t servic
 }
 
 Result<MemberIdentity> join_by_token(UniqueFd socket, const JoinToken& token, const std::string& name) {
-    auto deadline = Clock::now() + kJoinPatience;
+    auto deadline = deadline_in(kJoinPatience);
     auto key = SigningKey::generate();
     if (!key) return fail("can't be joined: " + key.error().what);
     auto gate =
@@ -123,9 +127,9 @@ Result<MemberIdentity> join_by_token(UniqueFd socket, const JoinToken& token, co
     // Any other member could spend the token on a key of its own.
     if (gate->admission.member != token.issuer) return fail("did not issue this token; join the machine that did");
     OMX_TRY(send_line(*gate->channel, to_hex(JoinRequest{token.secret, name})));
-    auto answer = await_answer(*gate->channel, deadline);
-    if (!answer) return std::unexpected(answer.error());
-    auto admission = from_hex<Admission>(*answer);
+    std::string pending;
+    const auto answer = OMX_VALUE(await_answer(*gate->channel, pending, deadline));
+    auto admission = from_hex<Admission>(answer);
     if (!admission || admission->member != key->public_key() || !admission->is_from(token.cluster))
         return fail("has sent no valid admission");
     return MemberIdentity{*key, token.cluster, *admission};

@@ -22,6 +22,10 @@ struct JoinRequest {
 Status send_line(TlsChannel&, std::string_view);
 // Appends to `line` without waiting. True when it is whole.
 Result<bool> receive_line(TlsChannel&, std::string& line);
+// The gate's next line, which is never empty. `pending` keeps what has arrived behind it.
+Result<std::string> await_line(TlsChannel&, std::string& pending, Deadline);
+// What follows kGateAccepts in that line.
+Result<std::string> await_answer(TlsChannel&, std::string& pending, Deadline);
 
 struct ReachedGate {
     std::unique_ptr<TlsChannel> channel;
@@ -30,7 +34,7 @@ struct ReachedGate {
 
 // The errors continue a sentence about the node.
 Result<ReachedGate> reach_gate(UniqueFd, const Result<TlsContext>&, std::string_view purpose, const PublicKey& cluster,
-                               std::span<const Revocation>, TlsChannel::Deadline);
+                               std::span<const Revocation>, Deadline);
 Result<std::unique_ptr<Channel>> open_secure_link(UniqueFd, const MemberIdentity&, std::span<const Revocation>,
                                                   int timeout_ms, unsigned patience_s);
 Result<std::unique_ptr<Channel>> open_vouched_link(UniqueFd, uid_t service, int timeout_ms, unsigned patience_s);

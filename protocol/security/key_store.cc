@@ -135,9 +135,7 @@ std::string extended_name(const std::string& name, const PublicKey& member) {
 std::string JoinToken::text() const { return std::string(kTokenPrefix) + to_hex(*this); }
 
 Result<JoinToken> JoinToken::parse(std::string_view text) {
-    constexpr std::string_view kBlanks = " \t\r\n";
-    text.remove_prefix(std::min(text.find_first_not_of(kBlanks), text.size()));
-    text = text.substr(0, text.find_last_not_of(kBlanks) + 1);
+    text = stripped(text);
     auto token = text.starts_with(kTokenPrefix) ? from_hex<JoinToken>(text.substr(kTokenPrefix.size())) : std::nullopt;
     if (!token) return fail("that is not a token; copy the whole line that `omxsup cluster token` prints");
     return *token;

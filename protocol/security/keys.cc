@@ -7,6 +7,7 @@
 #include <openssl/ssl.h>
 
 #include "protocol/security/hex.h"
+#include "protocol/security/sha256.h"
 
 // OpenSSL can load modules and look up host names. We need neither, and a static program could do neither.
 extern "C" {
@@ -46,10 +47,9 @@ Result<Secret> random_secret() {
 }
 
 Secret sha256_of(View bytes) {
-    start_openssl();
-    Secret digest{};
-    OMX_CHECK(EVP_Digest(bytes.data(), bytes.size(), digest.data(), nullptr, EVP_sha256(), nullptr) == 1, "hashing");
-    return digest;
+    Sha256 hash;
+    hash.add(bytes);
+    return hash.finish();
 }
 
 Result<SigningKey> SigningKey::generate() {

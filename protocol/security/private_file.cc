@@ -5,14 +5,16 @@
 #include <sys/fsuid.h>
 #include <sys/stat.h>
 
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/text.h"
 #include "protocol/base/unique_fd.h"
+#include "protocol/base/words.h"
 
 namespace omx {
 
 namespace {
 
-constexpr std::string_view kFileVersion = "1", kBlanks = " \t\r", kByteOrderMark = "\xef\xbb\xbf";
+constexpr std::string_view kFileVersion = "1", kByteOrderMark = "\xef\xbb\xbf";
 
 // Root must not follow the owner's links with its own rights.
 class AccessAs {
@@ -26,12 +28,7 @@ private:
     uid_t before_;
 };
 
-std::string_view take_line(std::string_view& text) {
-    auto line = text.substr(0, text.find('\n'));
-    text.remove_prefix(std::min(line.size() + 1, text.size()));
-    line.remove_prefix(std::min(line.find_first_not_of(kBlanks), line.size()));
-    return line.substr(0, line.find_last_not_of(kBlanks) + 1);
-}
+std::string_view take_line(std::string_view& text) { return stripped(take_until(text, '\n')); }
 
 }  // namespace
 
@@ -90,15 +87,7 @@ Status PrivateFile::replace(const Lines& lines) const {
     for (const auto& line : lines) text += line + '\n';
     auto name = printable(path_.string());
     if (text.size() > kMaxBytes) return fail(fmt::format("{} would have more than {} MiB", name, kMaxBytes >> 20));
-    auto draft = path_.string() + ".XXXXXX";
-    UniqueFd file(mkostemp(draft.data(), O_CLOEXEC));
-    errno = file ? ENOSPC : errno;  // A short write sets none.
-    if (file && write(file.get(), text.data(), text.size()) == std::ssize(text) && fsync(file.get()) == 0 &&
-        rename(draft.c_str(), path_.c_str()) == 0)
-        return {};
-    auto failure = fail_errno("can't write " + name);
-    if (file) unlink(draft.c_str());
-    return failure;
+    return replace_file(path_, text, "can't write " + name, [](int file) { return fsync(file) == 0; });
 }
 
 std::unexpected<Error> PrivateFile::damaged(size_t record) const {

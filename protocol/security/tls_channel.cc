@@ -5,7 +5,6 @@
 #include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
-#include <poll.h>
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -151,12 +150,9 @@ Result<bool> TlsChannel::shake_hands() {
 
 Status TlsChannel::shake_hands_until(Deadline deadline) {
     for (;;) {
-        auto done = shake_hands();
-        if (!done) return std::unexpected(done.error());
-        if (*done) return {};
-        auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - std::chrono::steady_clock::now()).count();
-        pollfd readable{fd(), POLLIN, 0};
-        if (left <= 0 || poll(&readable, 1, static_cast<int>(left)) == 0)
+        const bool is_done = OMX_VALUE(shake_hands());
+        if (is_done) return {};
+        if (!await_input(deadline))
             return std::unexpected(Error{"the peer did not finish the TLS handshake in time", ETIMEDOUT});
     }
 }

@@ -3,6 +3,7 @@
 // The socket stays readable as long as the channel holds anything to receive: it peeks, and leaves the last byte there
 // until then. So an event loop treats it like a plain channel.
 #pragma once
+#include "protocol/base/waiting.h"
 #include "protocol/security/tls_context.h"
 #include "protocol/transport/link.h"
 
@@ -18,7 +19,6 @@ enum class TlsSide { client, server };
 class TlsChannel final : public Channel {
 public:
     using Made = Result<std::unique_ptr<TlsChannel>>;
-    using Deadline = std::chrono::steady_clock::time_point;
 
     // `purpose` counts only for a client.
     static Made with_key(UniqueFd, const TlsContext&, TlsSide, std::string_view purpose = {});
@@ -31,6 +31,10 @@ public:
     // Never waits. False: call it again when the socket is readable.
     Result<bool> shake_hands();
     Status shake_hands_until(Deadline);
+    // False once the deadline has passed, even if the peer keeps sending.
+    [[nodiscard]] bool await_input(Deadline deadline) const {
+        return !has_passed(deadline) && await_events(fd(), POLLIN, deadline);
+    }
 
     // After a handshake with keys.
     [[nodiscard]] Result<TlsPeer> peer() const;

@@ -1,10 +1,10 @@
 #include "protocol/security/voucher.h"
 
 #include <poll.h>
-#include <sys/socket.h>
-#include <sys/un.h>
 
 #include "protocol/base/text.h"
+#include "protocol/base/unix_socket.h"
+#include "protocol/base/waiting.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "protocol/transport/link.h"
@@ -22,16 +22,7 @@ Bytes statement(const Secret& binding, uint32_t uid) {
     return bytes;
 }
 
-// `join` is bind or connect.
-Result<UniqueFd> socket_of(uid_t service, int (*join)(int, const sockaddr*, socklen_t)) {
-    sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
-    auto bytes = fmt::format("omxsup-voucher/{}", service).copy(address.sun_path + 1, sizeof address.sun_path - 1);
-    auto size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + 1 + bytes);
-    UniqueFd made(socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-    if (!made || join(made.get(), reinterpret_cast<const sockaddr*>(&address), size) != 0)
-        return fail_errno(fmt::format("@omxsup-voucher/{}", service));
-    return made;
-}
+std::string voucher_socket_name(uid_t service) { return fmt::format("omxsup-voucher/{}", service); }
 
 }  // namespace
 
@@ -44,16 +35,15 @@ bool Voucher::is_for(const Secret& binding) const {
 }
 
 Result<UniqueFd> listen_for_voucher_requests() {
-    auto listener = socket_of(geteuid(), bind);
-    if (!listener) return fail("can't listen on " + listener.error().what);
-    if (listen(listener->get(), SOMAXCONN) != 0) return fail_errno("listen");
+    auto listener = abstract_listener(voucher_socket_name(geteuid()), SOCK_SEQPACKET);
+    if (!listener) return fail("can't listen on @" + listener.error().what);
     return listener;
 }
 
 Result<UniqueFd> send_voucher_request(uid_t service, VoucherRequest request) {
-    auto socket = socket_of(service, connect);
+    auto socket = abstract_socket(voucher_socket_name(service), connect, SOCK_SEQPACKET);
     if (!socket)
-        return fail(fmt::format("this machine's system service does not run ({}); ask its administrator to start it",
+        return fail(fmt::format("this machine's system service does not run (@{}); ask its administrator to start it",
                                 socket.error().what));
     if (peer_uid(socket->get()).value_or(0) != service)
         return fail("another user has taken the socket of this machine's system service; tell its administrator");
@@ -64,8 +54,9 @@ Result<UniqueFd> send_voucher_request(uid_t service, VoucherRequest request) {
 }
 
 Result<VoucherAnswer> await_voucher_answer(int socket, int timeout_ms) {
-    pollfd readable{socket, POLLIN, 0};
-    auto message = TEMP_FAILURE_RETRY(poll(&readable, 1, timeout_ms)) == 1 ? receive_message(socket) : std::nullopt;
+    auto message = await_events(socket, POLLIN, deadline_in(std::chrono::milliseconds(timeout_ms)))
+                       ? receive_message(socket)
+                       : std::nullopt;
     auto answer = message ? from_bytes<VoucherAnswer>(message->data) : std::nullopt;
     if (!answer) return fail("this machine's system service does not answer");
     if (!answer->error.empty()) return fail("this machine's system service refuses: " + printable(answer->error));

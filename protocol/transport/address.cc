@@ -3,8 +3,9 @@
 #include "protocol/transport/default_port.h"
 #include "protocol/transport/hosts.h"
 #include "protocol/transport/link.h"
+#include "protocol/base/waiting.h"
+#include "protocol/base/words.h"
 #include <arpa/inet.h>
-#include <charconv>
 #include <chrono>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -19,13 +20,6 @@ namespace {
 
 constexpr int kBacklog = 1024;
 constexpr size_t kMaxUnixPath = sizeof(sockaddr_un{}.sun_path) - 1;
-
-using Clock = std::chrono::steady_clock;
-
-int left_ms(Clock::time_point deadline) {
-    auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
-    return static_cast<int>(std::max<int64_t>(left, 0));
-}
 
 std::unexpected<Error> failed(int code, const std::string& sentence) {
     return std::unexpected(Error{sentence, code});
@@ -107,23 +101,17 @@ Result<UniqueFd> listen_unix(const Address& address) {
 }
 
 // 0, or the errno of the failure.
-int connect_within(int socket, const sockaddr* name, socklen_t bytes, Clock::time_point deadline) {
+int connect_within(int socket, const sockaddr* name, socklen_t bytes, Deadline deadline) {
     if (connect(socket, name, bytes) == 0) return 0;
     // EAGAIN: a unix listener whose backlog is full; it can't be waited for by poll.
     if (errno != EINPROGRESS && errno != EINTR) return errno;
-    pollfd writable{socket, POLLOUT, 0};
-    for (;;) {
-        int ready = poll(&writable, 1, left_ms(deadline));
-        if (ready < 0 && errno == EINTR) continue;
-        if (ready < 0) return errno;
-        if (ready == 0) return ETIMEDOUT;
-        int code = 0;
-        socklen_t size = sizeof code;
-        return getsockopt(socket, SOL_SOCKET, SO_ERROR, &code, &size) == 0 ? code : errno;
-    }
+    if (!await_events(socket, POLLOUT, deadline)) return ETIMEDOUT;
+    int code = 0;
+    socklen_t size = sizeof code;
+    return getsockopt(socket, SOL_SOCKET, SO_ERROR, &code, &size) == 0 ? code : errno;
 }
 
-Result<UniqueFd> connect_unix(const Address& address, Clock::time_point deadline) {
+Result<UniqueFd> connect_unix(const Address& address, Deadline deadline) {
     auto name = unix_name(address);
     if (!name) return std::unexpected(name.error());
     auto socket = stream_socket(AF_UNIX);
@@ -131,11 +119,6 @@ Result<UniqueFd> connect_unix(const Address& address, Clock::time_point deadline
     int code = connect_within(socket.get(), reinterpret_cast<sockaddr*>(&*name), sizeof *name, deadline);
     if (code != 0) return failed(code, connect_error(address, code));
     return socket;
-}
-
-template <class Int> bool whole_number(std::string_view text, Int& value) {
-    auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-    return error == std::errc() && end == text.data() + text.size();
 }
 
 }  // namespace
@@ -166,10 +149,10 @@ Result<Address> Address::parse(std::string_view text) {
         return fail(fmt::format("'{}': put an IPv6 address in brackets, as in [::1]:7777", text));
     if (host.empty() || host.find_first_of(" \t\n[]/") != host.npos || host.find('\0') != host.npos)
         return fail(fmt::format("'{}' names no host: give HOST:PORT, [V6]:PORT or unix:PATH", text));
-    if (!whole_number(text.substr(colon + 1), a.port))
+    auto port = parse_number<uint16_t>(text.substr(colon + 1));
+    if (!port)
         return fail(fmt::format("'{}': the port is a number from 0 to 65535", text));
-    a.host = host;
-    return a;
+    return Address{.host = std::string(host), .port = *port};
 }
 
 std::string with_default_port(std::string address) {
@@ -193,15 +176,9 @@ bool Address::loopback() const {
 }
 
 Result<std::string> peer_address(int socket) {
-    sockaddr_storage peer{};
-    socklen_t size = sizeof peer;
-    if (getpeername(socket, reinterpret_cast<sockaddr*>(&peer), &size) != 0) return fail_errno("getpeername");
-    auto& v6 = reinterpret_cast<const sockaddr_in6&>(peer);
-    bool is_v6 = peer.ss_family == AF_INET6;
-    const void* host = is_v6 ? static_cast<const void*>(&v6.sin6_addr) : &reinterpret_cast<const sockaddr_in&>(peer).sin_addr;
-    char text[INET6_ADDRSTRLEN];
-    if (!inet_ntop(peer.ss_family, host, text, sizeof text)) return fail_errno("the other end's address");
-    return Address{.is_unix = false, .host = text, .port = ntohs(v6.sin6_port)}.text();      // the same place in both
+    auto peer = OMX_VALUE(Endpoint::of(socket, getpeername));
+    if (peer.host().empty()) return fail_errno("the other end's address", EAFNOSUPPORT);
+    return Address{.host = peer.host(), .port = peer.port()}.text();
 }
 
 Result<UniqueFd> listen_on(const Address& address) {
@@ -222,7 +199,7 @@ Result<UniqueFd> listen_on(const Address& address) {
 }
 
 Result<UniqueFd> connect_to(const Address& address, int timeout_ms) {
-    auto deadline = Clock::now() + std::chrono::milliseconds(timeout_ms);
+    auto deadline = deadline_in(std::chrono::milliseconds(timeout_ms));
     if (address.is_unix) return connect_unix(address, deadline);
     auto endpoints = endpoints_of(address.host, address.port);
     if (!endpoints) return std::unexpected(endpoints.error());

@@ -3,9 +3,9 @@
 #include "protocol/transport/receive_buffer.h"
 #include "protocol/transport/send_queue.h"
 #include "protocol/transport/unseen_frames.h"
+#include "protocol/base/waiting.h"
 #include <algorithm>
 #include <chrono>
-#include <poll.h>
 
 namespace omx {
 
@@ -21,18 +21,6 @@ constexpr auto kBigFramePatience = std::chrono::milliseconds(5);
 constexpr uint64_t kUnsaidBytes = 1u << 20, kUnsaidFrames = 4096;
 // Up to here a copy into one piece costs less than the kernel's handling of three.
 constexpr size_t kSmallBytes = 1024;
-
-// Waits for the events or the deadline; false: time is over.
-Result<bool> wait_for(int fd, short events, Clock::time_point deadline) {
-    for (;;) {
-        auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - Clock::now()).count();
-        pollfd what{fd, events, 0};
-        int ready = poll(&what, 1, static_cast<int>(std::max<int64_t>(left, 0)));
-        if (ready > 0) return true;
-        if (ready == 0) return false;
-        if (errno != EINTR) return fail_errno("poll on the link");
-    }
-}
 
 std::unexpected<Error> late(std::string what) { return std::unexpected(Error{std::move(what), ETIMEDOUT}); }
 
@@ -155,8 +143,7 @@ size_t Link::Impl::hand_over_big(std::span<const iovec> pieces, size_t total) {
         }
         taken += hand_over(left.data(), count);
         if (taken == total || send_error) return taken;
-        auto writable_again = wait_for(channel->fd(), POLLOUT, deadline);
-        if (!writable_again || !*writable_again) return taken;
+        if (!await_events(channel->fd(), POLLOUT, deadline)) return taken;
     }
 }
 
@@ -331,9 +318,8 @@ Result<Frame> Link::receive_wait(int timeout_ms) {
         if (!frame) return std::unexpected(frame.error());
         if (*frame) return **frame;
         bool sending = impl_->has_output();
-        auto ready = wait_for(fd(), static_cast<short>(sending ? POLLIN | POLLOUT : POLLIN), deadline);
-        if (!ready) return std::unexpected(ready.error());
-        if (!*ready) return late(fmt::format("no answer over the link within {} ms", timeout_ms));
+        if (!await_events(fd(), sending ? POLLIN | POLLOUT : POLLIN, deadline))
+            return late(fmt::format("no answer over the link within {} ms", timeout_ms));
         if (sending) impl_->send_queued();
     }
 }
@@ -344,9 +330,8 @@ Status Link::flush(int timeout_ms) {
         impl_->send_queued();
         if (impl_->send_error) return std::unexpected(*impl_->send_error);
         if (!impl_->has_output()) return {};
-        auto ready = wait_for(fd(), POLLOUT, deadline);
-        if (!ready) return std::unexpected(ready.error());
-        if (!*ready) return late(fmt::format("{} bytes wait for the link after {} ms", queued_bytes(), timeout_ms));
+        if (!await_events(fd(), POLLOUT, deadline))
+            return late(fmt::format("{} bytes wait for the link after {} ms", queued_bytes(), timeout_ms));
     }
 }
 

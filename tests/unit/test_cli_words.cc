@@ -32,3 +32,14 @@ TEST_CASE("command words: the closest one") {
     CHECK(closest_word("ls", known).empty());
     CHECK(closest_word("make", known).empty());
 }
+
+TEST_CASE("command words: parts and whole numbers") {
+    using Items = std::vector<std::string>;
+    CHECK(split("a\n\nb\n") == Items{"a", "", "b"});
+    CHECK(split("a:", ':') == Items{"a"});
+    CHECK(split("").empty());
+    CHECK(parse_number<uint16_t>("65535") == 65535);
+    for (const char* wrong : {"", "65536", "-1", " 1", "1 ", "1x"}) CHECK_FALSE(parse_number<uint16_t>(wrong));
+    CHECK(counted(1, "process", "es") == "1 process");
+    CHECK(counted(0, "guest") == "0 guests");
+}

@@ -41,9 +41,12 @@ struct Door {
     Newcomers newcomers;
     explicit Door(std::chrono::milliseconds patience = Newcomers::kPatience)
         : newcomers(*loop, [this](UniqueFd s, FirstFrame f) { let_in.emplace_back(std::move(s), f); }, patience) {}
-    void turn() {
-        newcomers.look_at_clock();
-        REQUIRE(loop->run_once(0));
+    void turn() { REQUIRE(loop->run_once(0)); }
+    void turn_until(auto is_done) {
+        for (auto deadline = deadline_in(std::chrono::seconds(10)); !is_done();) {
+            REQUIRE_FALSE(has_passed(deadline));
+            REQUIRE(loop->run_once(100'000));
+        }
     }
 };
 
@@ -104,35 +107,31 @@ TEST_CASE("newcomers: who comes late or in pieces is let in, who talks nonsense 
     for (auto* p : {&late, &pieces, &nonsense}) door.newcomers.add(std::move(p->a));
     CHECK(door.let_in.empty());
     write(late.b, rejoin_frame());
-    door.turn();
-    REQUIRE(door.let_in.size() == 1);
+    door.turn_until([&] { return door.let_in.size() == 1; });
     CHECK(door.let_in[0].second == FirstFrame::rejoin);
 
     auto bytes = rejoin_frame();
     write(pieces.b, View(bytes).first(20));
     door.turn();
-    CHECK(door.newcomers.look_at_clock() == 20'000);      // not watched: it would be readable all the time
+    int busy_turns = 0;                                   // it is readable all the time, which must not make the loop spin
+    while (busy_turns < 100 && *door.loop->run_once(0)) busy_turns++;
+    CHECK(busy_turns < 100);
     write(pieces.b, View(bytes).subspan(20));
-    door.turn();
-    REQUIRE(door.let_in.size() == 2);
+    door.turn_until([&] { return door.let_in.size() == 2; });
 
     write(nonsense.b, Bytes(50, std::byte{0xff}));
     CHECK_FALSE(closed(nonsense.b));
     door.turn();
     CHECK(closed(nonsense.b));
     CHECK(door.let_in.size() == 2);
-    CHECK(door.newcomers.look_at_clock() == -1);
 }
 
 TEST_CASE("newcomers: the silent ones have to go, after a time or for others") {
     Door door(std::chrono::milliseconds(30));
     Pair silent;
     door.newcomers.add(std::move(silent.a));
-    auto wait_us = door.newcomers.look_at_clock();
-    CHECK((wait_us > 0 && wait_us <= 30'000));
-    REQUIRE(door.loop->run_once(wait_us));
-    CHECK(door.newcomers.look_at_clock() == -1);
-    CHECK(closed(silent.b));
+    CHECK_FALSE(has_hung_up(silent.b.get()));
+    door.turn_until([&] { return has_hung_up(silent.b.get()); });
 
     std::vector<Pair> many(Newcomers::kMost + 2);
     for (auto& p : many) door.newcomers.add(std::move(p.a));
@@ -143,14 +142,15 @@ TEST_CASE("newcomers: the silent ones have to go, after a time or for others") {
 }
 
 TEST_CASE("newcomers: a connection that ends within its first frame is dropped at once") {
-    Door door;
+    Door door(std::chrono::hours(1));
     Pair cut;
     auto rejoin = rejoin_frame();
     write(cut.b, View(rejoin).first(5));
     door.newcomers.add(std::move(cut.a));
-    CHECK(door.newcomers.look_at_clock() > 0);
-    cut.b.reset();
-    CHECK(door.newcomers.look_at_clock() == -1);
+    door.turn();
+    CHECK_FALSE(has_hung_up(cut.b.get()));
+    shutdown(cut.b.get(), SHUT_WR);
+    door.turn_until([&] { return has_hung_up(cut.b.get()); });
     CHECK(door.let_in.empty());
 }
 

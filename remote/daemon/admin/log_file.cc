@@ -12,6 +12,7 @@
 
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/text.h"
+#include "protocol/base/words.h"
 #include "protocol/cluster/machine_directory.h"
 
 namespace omx {
@@ -53,13 +54,11 @@ Status LogFile::open() {
 }
 
 void LogFile::append(std::string_view text, std::time_t now) {
-    std::tm local{};
-    std::array<char, 32> stamp{};
-    std::strftime(stamp.data(), stamp.size(), "%F %T", localtime_r(&now, &local));
+    const auto stamp = as_local_time(now);
     for (char next : text) {
         if (next != '\n' && pending_.size() < kMaxLineBytes) pending_ += next;
         if (next != '\n') continue;
-        auto line = fmt::format("{} {}\n", stamp.data(), std::exchange(pending_, {}));
+        auto line = fmt::format("{} {}\n", stamp, std::exchange(pending_, {}));
         struct stat about{};
         bool is_open = fstat(file_.get(), &about) == 0 && about.st_nlink > 0;
         bool is_full = is_open && static_cast<size_t>(about.st_size) + line.size() > kMaxBytes;

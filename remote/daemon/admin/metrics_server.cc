@@ -2,42 +2,35 @@
 
 #include <sys/socket.h>
 
-#include <algorithm>
-
 #include "protocol/base/monotonic.h"
 
 namespace omx {
 
 MetricsServer::MetricsServer(Loop& loop, UniqueFd listener, std::function<std::string()> render)
-    : loop_(loop), listener_(std::move(listener)), render_(std::move(render)) {
-    loop_.watch_readable(listener_.get(), [this] { on_connection(); });
-}
-
-MetricsServer::~MetricsServer() {
-    loop_.unwatch_readable(listener_.get());
-    for (const auto& client : clients_) loop_.unwatch_readable(client.socket.get());
+    : listener_(loop),
+      render_(std::move(render)),
+      clients_(loop, kMaxClients, WaitingConnections<Client>::kForEver,
+               std::bind_front(&MetricsServer::on_readable, this)) {
+    listener_.watch(std::move(listener), [this] { on_connection(); });
 }
 
 void MetricsServer::on_connection() {
     UniqueFd socket(accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
-    if (!socket) return;
-    if (clients_.size() == kMaxClients) close(clients_.front().socket.get());
-    loop_.watch_readable(socket.get(), [this, fd = socket.get()] { on_readable(fd); });
-    clients_.push_back({std::move(socket)});
+    if (const int fd = socket.get(); socket) clients_.add(fd, {std::move(socket)});
 }
 
-void MetricsServer::on_readable(int socket) {
-    auto& request = std::ranges::find(clients_, socket, [](auto& client) { return client.socket.get(); })->request;
+void MetricsServer::on_readable(int socket, Client& client) {
+    auto& request = client.request;
     std::array<char, kMaxRequestBytes> piece;
     auto bytes = read(socket, piece.data(), piece.size() - request.size());
     if (bytes < 0 && errno == EAGAIN) return;
-    if (bytes <= 0) return close(socket);
+    if (bytes <= 0) return void(clients_.take(socket));
     request.append(piece.data(), static_cast<size_t>(bytes));
     if (!request.contains("\n\r\n") && !request.contains("\n\n")) return;
     // The page is far smaller than an empty socket's buffer.
     auto response = response_to(request);
     send(socket, response.data(), response.size(), MSG_NOSIGNAL);
-    close(socket);
+    clients_.take(socket);
 }
 
 std::string MetricsServer::response_to(std::string_view request) {
@@ -51,11 +44,6 @@ std::string MetricsServer::response_to(std::string_view request) {
         "HTTP/1.1 {}\r\nContent-Type: text/plain; version=0.0.4; charset=utf-8\r\nContent-Length: {}\r\nConnection: "
         "close\r\n\r\n{}",
         is_known ? "200 OK" : "404 Not Found", body.size(), body);
-}
-
-void MetricsServer::close(int socket) {
-    loop_.unwatch_readable(socket);
-    std::erase_if(clients_, [socket](auto& client) { return client.socket.get() == socket; });
 }
 
 }  // namespace omx

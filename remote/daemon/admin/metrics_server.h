@@ -1,8 +1,8 @@
 // Answers GET /metrics from the daemon's event loop, and never waits for a client. It owns their connections.
 #pragma once
-#include <deque>
 
 #include "protocol/transport/link.h"
+#include "remote/daemon/gate/waiting_connections.h"
 
 namespace omx {
 
@@ -12,9 +12,6 @@ public:
     static constexpr double kFreshS = 0.5;
 
     MetricsServer(Loop&, UniqueFd listener, std::function<std::string()> render);
-    ~MetricsServer();
-    MetricsServer(const MetricsServer&) = delete;
-    MetricsServer& operator=(const MetricsServer&) = delete;
 
 private:
     struct Client {
@@ -22,14 +19,12 @@ private:
         std::string request;
     };
     void on_connection();
-    void on_readable(int socket);
+    void on_readable(int socket, Client&);
     std::string response_to(std::string_view request);
-    void close(int socket);
 
-    Loop& loop_;
-    UniqueFd listener_;
+    WatchedFd listener_;
     std::function<std::string()> render_;
-    std::deque<Client> clients_;  // The oldest first.
+    WaitingConnections<Client> clients_;
     std::string page_;
     double stale_from_ = 0;
 };

@@ -1,7 +1,6 @@
 #include "remote/daemon/admin/service_notifier.h"
 
-#include <sys/socket.h>
-#include <sys/un.h>
+#include "protocol/base/unix_socket.h"
 
 namespace omx {
 namespace {
@@ -30,12 +29,8 @@ void ServiceNotifier::feed() {
 }
 
 void ServiceNotifier::send(std::string_view state) const {
-    if (!socket_) return;
-    sockaddr_un to{.sun_family = AF_UNIX, .sun_path = {}};
-    auto size = offsetof(sockaddr_un, sun_path) + name_.copy(to.sun_path, sizeof to.sun_path);
-    if (name_.starts_with('@')) to.sun_path[0] = '\0';
-    sendto(socket_.get(), state.data(), state.size(), MSG_NOSIGNAL, reinterpret_cast<sockaddr*>(&to),
-           static_cast<socklen_t>(size));
+    if (socket_ && attach_socket(socket_.get(), name_, connect))
+        ::send(socket_.get(), state.data(), state.size(), MSG_NOSIGNAL);
 }
 
 }  // namespace omx

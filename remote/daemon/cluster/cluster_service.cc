@@ -88,8 +88,7 @@ Status ClusterService::start(int listener) {
 }
 
 Status ClusterService::open_sockets(int listener) {
-    Endpoint own{.name = {}, .bytes = sizeof own.name};
-    if (getsockname(listener, reinterpret_cast<sockaddr*>(&own.name), &own.bytes) < 0) return fail_errno("getsockname");
+    const auto own = OMX_VALUE(Endpoint::of(listener, getsockname));
     if (own.family() == AF_UNIX) return fail("a node in a cluster needs a network address: --listen HOST[:PORT]");
     OMX_TRY(socket_.bind(own));
     address_ = UdpAddress::of(own);

@@ -13,10 +13,9 @@ Status GossipSocket::bind(const Endpoint& at) {
     if (!socket || setsockopt(socket.get(), SOL_SOCKET, SO_REUSEADDR, &is_shared, sizeof is_shared) < 0 ||
         ::bind(socket.get(), at.get(), at.bytes) < 0)
         return fail_errno(fmt::format("can't use UDP port {} for gossip", address.port));
-    socket_ = std::move(socket);
     family_ = at.family();
     is_multicast_ = is_shared;
-    loop_.watch_readable(socket_.get(), [this] { on_readable(); });
+    socket_.watch(std::move(socket), [this] { on_readable(); });
     return {};
 }
 

@@ -1,7 +1,7 @@
 // A UDP socket for the datagrams between daemons.
 #pragma once
 #include "protocol/cluster/datagram.h"
-#include "protocol/event/loop.h"
+#include "protocol/event/watched_fd.h"
 
 namespace omx {
 
@@ -12,10 +12,7 @@ public:
     using Handler = std::function<void(const Datagram&, const UdpAddress& from)>;
     // With `own_user_only` it drops every datagram that is not from a socket of our user on this machine.
     GossipSocket(Loop& loop, bool own_user_only, Handler handler)
-        : loop_(loop), own_user_only_(own_user_only), handler_(std::move(handler)) {}
-    ~GossipSocket() { loop_.unwatch_readable(socket_.get()); }
-    GossipSocket(const GossipSocket&) = delete;
-    GossipSocket& operator=(const GossipSocket&) = delete;
+        : own_user_only_(own_user_only), handler_(std::move(handler)), socket_(loop) {}
 
     // Several sockets can be bound to one multicast address.
     Status bind(const Endpoint&);
@@ -32,10 +29,9 @@ private:
     void on_readable();
     std::optional<Datagram> open(View, const UdpAddress& from);
 
-    Loop& loop_;
     bool own_user_only_;
     Handler handler_;
-    UniqueFd socket_;
+    WatchedFd socket_;
     int family_ = AF_INET;
     bool is_multicast_ = false;
     GossipSeal* seal_ = nullptr;

@@ -45,11 +45,6 @@ bool is_notable(float others_cpu, float guests, float capacity) {
     return others_cpu * (guests + 1) > kCountingError * capacity || others_cpu > kCountingError;
 }
 
-uint64_t number_after(const std::string& text, std::string_view label) {
-    auto at = text.find(label);
-    return at == std::string::npos ? 0 : std::strtoull(text.c_str() + at + label.size(), nullptr, 10);
-}
-
 std::string stat_of(HomePid pid, HomeTid tid) {
     return read_proc_file(fmt::format("/proc/{}/task/{}/stat", pid.value, tid.value));
 }
@@ -183,7 +178,7 @@ float LoadMeter::count_others(const std::string& stat, const CpuSet& cpus, float
                               double now) {
     if (cpus.size() >= online_cpus_) {
         // The kernel's count includes this daemon, and is of another moment than that of the guests.
-        float others = static_cast<float>(number_after(stat, "procs_running")) - 1 - guests;
+        float others = static_cast<float>(field_number(stat, "procs_running").value_or(0)) - 1 - guests;
         if (others <= 0 || others > kCountingError * guests) return std::max(others, 0.0F);
     }
     if (now < next_scan_) return scanned_;

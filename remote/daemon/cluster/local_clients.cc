@@ -10,7 +10,6 @@ namespace omx {
 
 void LocalClients::stop_listening() {
     if (!listener_) return;
-    loop_.unwatch_readable(listener_.get());
     listener_.reset();
     if (!name_.starts_with('@')) unlink(name_.c_str());
 }
@@ -20,9 +19,8 @@ Status LocalClients::listen(const std::string& name) {
     if (!listener) return std::unexpected(listener.error());
     stop_listening();
     name_ = name;
-    listener_ = std::move(*listener);
     is_shared_ = is_system_service();
-    loop_.watch_readable(listener_.get(), [this] { on_connection(); });
+    listener_.watch(std::move(*listener), [this] { on_connection(); });
     return {};
 }
 

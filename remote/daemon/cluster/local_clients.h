@@ -4,6 +4,7 @@
 
 #include "policy/cluster/process_history.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "protocol/event/watched_fd.h"
 #include "remote/daemon/cluster/client_rights.h"
 
 namespace omx {
@@ -15,8 +16,6 @@ public:
     LocalClients(Loop& loop, OnMessage on_message, OnEnd on_end)
         : loop_(loop), on_message_(std::move(on_message)), on_end_(std::move(on_end)) {}
     ~LocalClients() { stop_listening(); }
-    LocalClients(const LocalClients&) = delete;
-    LocalClients& operator=(const LocalClients&) = delete;
 
     // In place of any former name.
     Status listen(const std::string& name);
@@ -31,7 +30,7 @@ private:
     Loop& loop_;
     OnMessage on_message_;
     OnEnd on_end_;
-    UniqueFd listener_;
+    WatchedFd listener_{loop_};
     std::string name_;
     bool is_shared_ = false;  // By all users of the machine.
     std::map<ClientId, DaemonChannel> clients_;

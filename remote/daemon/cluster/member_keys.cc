@@ -1,7 +1,5 @@
 #include "remote/daemon/cluster/member_keys.h"
 
-#include <arpa/inet.h>
-
 #include <ranges>
 
 #include "protocol/transport/link.h"
@@ -17,12 +15,9 @@ constexpr size_t kSeedsAtOnce = 8;
 // Names are left out, because the daemon must not wait for a name service.
 std::optional<UdpAddress> numeric_address(const std::string& text) {
     auto address = Address::parse(text);
-    in6_addr unused{};
-    if (!address || (inet_pton(AF_INET, address->host.c_str(), &unused) != 1 &&
-                     inet_pton(AF_INET6, address->host.c_str(), &unused) != 1))
-        return std::nullopt;
-    auto endpoints = endpoints_of(address->host, address->port);
-    return endpoints && !endpoints->empty() ? std::optional(UdpAddress::of(endpoints->front())) : std::nullopt;
+    auto endpoint =
+        address && !address->host.contains('%') ? numeric_endpoint(address->host, address->port) : std::nullopt;
+    return endpoint ? std::optional(UdpAddress::of(*endpoint)) : std::nullopt;
 }
 
 void log_failure(const Status& done) {

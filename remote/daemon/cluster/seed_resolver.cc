@@ -11,9 +11,8 @@ void SeedResolver::tick(double now) {
     auto pipe = make_pipe();
     if (!pipe) return;
     bool is_first = std::exchange(next_, now + kAgainS) == 0;
-    answers_ = std::move(pipe->reader);
     std::ignore = start_helper(nullptr, {pipe->writer.get()}, [&] { return look_up(pipe->writer.get(), is_first); });
-    loop_.watch_readable(answers_.get(), [this] { on_answer(); });
+    answers_.watch(std::move(pipe->reader), [this] { on_answer(); });
 }
 
 int SeedResolver::look_up(int pipe, bool reports_errors) const {
@@ -31,7 +30,6 @@ int SeedResolver::look_up(int pipe, bool reports_errors) const {
 void SeedResolver::on_answer() {
     UdpAddress address;
     if (read(answers_.get(), &address, sizeof address) == sizeof address) return handler_(address);
-    loop_.unwatch_readable(answers_.get());
     answers_.reset();
 }
 

@@ -1,6 +1,7 @@
 // Turns the addresses of `--join` into numbers. A name service may be slow or down, so a child process asks it.
 #pragma once
 #include "protocol/cluster/udp_address.h"
+#include "protocol/event/watched_fd.h"
 #include "protocol/transport/link.h"
 
 namespace omx {
@@ -9,10 +10,7 @@ class SeedResolver {
 public:
     using Handler = std::function<void(const UdpAddress&)>;
     SeedResolver(Loop& loop, std::vector<Address> seeds, Handler handler)
-        : loop_(loop), seeds_(std::move(seeds)), handler_(std::move(handler)) {}
-    ~SeedResolver() { loop_.unwatch_readable(answers_.get()); }
-    SeedResolver(const SeedResolver&) = delete;
-    SeedResolver& operator=(const SeedResolver&) = delete;
+        : seeds_(std::move(seeds)), handler_(std::move(handler)), answers_(loop) {}
 
     // Looks them up at first, and again from time to time, since a name may appear or change its address.
     void tick(double now);
@@ -21,10 +19,9 @@ private:
     [[nodiscard]] int look_up(int pipe, bool reports_errors) const;
     void on_answer();
 
-    Loop& loop_;
     std::vector<Address> seeds_;
     Handler handler_;
-    UniqueFd answers_;
+    WatchedFd answers_;
     double next_ = 0;
 };
 

@@ -19,8 +19,7 @@ bool send_whole_line(TlsChannel& channel, char kind, std::string_view text) {
         auto put = channel.holds_unsent() ? std::min<ssize_t>(channel.send_held(), 0) : channel.send(&piece, 1);
         if (put < 0 && put != -EAGAIN) return false;
         sent += static_cast<size_t>(std::max<ssize_t>(put, 0));
-        pollfd writable{channel.fd(), POLLOUT, 0};
-        if (channel.holds_unsent() || put < 0) poll(&writable, 1, -1);
+        if (channel.holds_unsent() || put < 0) await_events(channel.fd(), POLLOUT);
     }
     return true;
 }

@@ -13,10 +13,9 @@ using Origin = std::array<uint8_t, 16>;
 
 // The peer's IPv4 address, or the first half of its IPv6 address, because one host can use all of the second half.
 inline Origin origin_of(int socket) {
-    Endpoint peer{.name = {}, .bytes = sizeof peer.name};
-    if (getpeername(socket, reinterpret_cast<sockaddr*>(&peer.name), &peer.bytes) != 0 || peer.family() == AF_UNIX)
-        return {};
-    auto address = UdpAddress::of(peer);
+    const auto peer = Endpoint::of(socket, getpeername);
+    if (!peer || peer->family() == AF_UNIX) return {};
+    auto address = UdpAddress::of(*peer);
     if (!address.is_v4()) std::fill(address.ip.begin() + 8, address.ip.end(), 0);
     return address.ip;
 }

@@ -2,18 +2,16 @@
 
 #include <algorithm>
 #include <csignal>
-#include <list>
 
 #include "protocol/base/descriptor_io.h"
 #include "protocol/cluster/system_service.h"
-#include "protocol/event/alarm.h"
 #include "protocol/security/handshakes.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "remote/base/node_log.h"
 #include "remote/daemon/gate/admin_desk.h"
-#include "remote/daemon/gate/crowding.h"
 #include "remote/daemon/gate/voucher_desk.h"
+#include "remote/daemon/gate/waiting_connections.h"
 #include "remote/daemon/helpers/file_helper.h"
 
 namespace omx {
@@ -76,25 +74,18 @@ public:
 private:
     struct Caller {
         std::unique_ptr<TlsChannel> channel;
-        Origin origin;
-        Clock::time_point until;
         bool has_shaken_hands = false;
         std::string request;
     };
-    using Place = std::list<Caller>::iterator;
 
     void on_connection() {
         auto message = receive_message(daemon_.get());
         is_over_ = !message;
         if (message && message->data[0] == kLongMessage) return on_reading(*message);
         if (!message || message->descriptors.empty()) return;
-        auto origin = origin_of(message->descriptors[0].get());
+        const int socket = message->descriptors[0].get();
         auto channel = TlsChannel::with_key(std::move(message->descriptors[0]), context_, TlsSide::server);
-        if (!channel) return;
-        if (callers_.size() >= kMaxHandshakes) drop(first_to_drop(callers_));
-        auto caller = callers_.insert(callers_.end(), {std::move(*channel), origin, Clock::now() + kHandshakePatience});
-        loop_.watch_readable(caller->channel->fd(), [this, caller] { on_readable(caller); });
-        if (!expiry_.is_set()) expiry_.ring_in(kHandshakePatience);
+        if (channel) callers_.add(socket, {std::move(*channel)}, origin_of(socket));
     }
 
     // A gate that has missed a revocation must not go on. The daemon starts another one.
@@ -106,20 +97,19 @@ private:
         is_over_ = true;
     }
 
-    void on_readable(Place caller) {
-        auto& channel = *caller->channel;
-        if (!caller->has_shaken_hands) {
+    void on_readable(int socket, Caller& caller) {
+        auto& channel = *caller.channel;
+        if (!caller.has_shaken_hands) {
             auto done = channel.shake_hands();
-            if (!done) return void(drop(caller));
-            caller->has_shaken_hands = *done;
+            if (!done) return void(callers_.take(socket));
+            caller.has_shaken_hands = *done;
             bool sends_request = std::ranges::count(std::array{kForJoin, kForUser, kForAdmin}, channel.purpose());
-            if (*done && !sends_request) admit_job(*drop(caller), {});
+            if (*done && !sends_request) admit_job(*callers_.take(socket).channel, {});
             return;
         }
-        auto whole = receive_line(channel, caller->request);
+        auto whole = receive_line(channel, caller.request);
         if (whole && !*whole) return;
-        auto request = std::move(caller->request);
-        auto gone = drop(caller);
+        auto [gone, has_shaken_hands, request] = callers_.take(socket);
         if (!whole) return;
         if (gone->purpose() != kForAdmin)
             return gone->purpose() == kForUser ? admit_job(*gone, request) : admit_member(std::move(gone), request);
@@ -204,18 +194,6 @@ private:
         std::ignore = send_line(channel, kGateRefuses + why);
     }
 
-    std::unique_ptr<TlsChannel> drop(Place caller) {
-        auto channel = std::move(caller->channel);
-        callers_.erase(caller);
-        loop_.unwatch_readable(channel->fd());
-        return channel;
-    }
-
-    void drop_expired() {
-        while (!callers_.empty() && callers_.front().until <= Clock::now()) drop(callers_.begin());
-        if (!callers_.empty()) expiry_.ring_in(callers_.front().until - Clock::now());
-    }
-
     Loop& loop_;
     UniqueFd daemon_;
     KeyStore store_;
@@ -223,8 +201,8 @@ private:
     std::optional<FileHelper> admitter_;  // If the key files are served.
     MemberIdentity own_;
     TlsContext context_;
-    std::list<Caller> callers_;  // Oldest first.
-    Alarm expiry_{loop_, [this] { drop_expired(); }};
+    WaitingConnections<Caller> callers_{loop_, kMaxHandshakes, kHandshakePatience,
+                                        std::bind_front(&Gate::on_readable, this)};
     Clock::time_point log_second_ends_;
     unsigned log_lines_ = 0;
     bool is_over_ = false;

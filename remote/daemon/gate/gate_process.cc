@@ -20,7 +20,8 @@ Status GateProcess::launch() {
     // The daemon's stop signals stay blocked: the gate ends with the daemon, whose jobs may still need a way in.
     OMX_TRY(start_helper("omxsup-gate", {its.get()},
                          [&] { return run_gate(std::move(its), gossip_key_, keys_are_served_); }));
-    gate_ = std::move(ours);
+    gate_.watch(std::move(ours), [this] { has_greeted_ ? on_readable() : on_restarted(take_greeting()); });
+    has_greeted_ = false;
     owes_reading_ = reading_.has_value();
     send_backlog();
     return {};
@@ -29,10 +30,10 @@ Status GateProcess::launch() {
 Result<GateGreeting> GateProcess::take_greeting() {
     auto message = receive_message(gate_.get());
     auto greeting = message ? from_bytes<GateGreeting>(message->data) : std::nullopt;
-    if (!greeting || !greeting->error.empty()) close();
+    if (!greeting || !greeting->error.empty()) gate_.reset();
     if (!greeting) return fail("the gate has ended at its start");
     if (!greeting->error.empty()) return fail(greeting->error);
-    loop_.watch_readable(gate_.get(), [this] { on_readable(); });
+    has_greeted_ = true;
     return *greeting;
 }
 
@@ -64,8 +65,7 @@ void GateProcess::restart() {
     if (gate_) return;
     if (!keys_are_served_) return on_restarted(start());
     // A new gate reads the key, so its greeting waits for the server.
-    if (auto launched = launch(); !launched) return on_restarted(std::unexpected(launched.error()));
-    loop_.watch_readable(gate_.get(), [this] { on_restarted(take_greeting()); });
+    if (auto launched = launch(); !launched) on_restarted(std::unexpected(launched.error()));
 }
 
 void GateProcess::on_restarted(const Result<GateGreeting>& started) {
@@ -75,17 +75,15 @@ void GateProcess::on_restarted(const Result<GateGreeting>& started) {
 void GateProcess::on_readable() {
     auto message = receive_message(gate_.get());
     // The pause keeps a stranger who could crash the gate from making the daemon fork at will.
-    if (!message) return restart_.ring_in(std::chrono::seconds(1)), close();
+    if (!message) {
+        restart_.ring_in(std::chrono::seconds(1));
+        return gate_.reset();
+    }
     auto owner = from_bytes<JobOwner>(message->data);
     // The gate may have admitted it while the reading was on its way.
     if (owner && reading_ && is_revoked(reading_->revocations, owner->member)) return;
     if (owner && message->descriptors.size() == 2)
         on_member_({*owner, std::move(message->descriptors[0]), std::move(message->descriptors[1])});
-}
-
-void GateProcess::close() {
-    if (gate_) loop_.unwatch_readable(gate_.get());
-    gate_.reset();
 }
 
 }  // namespace omx

@@ -20,9 +20,6 @@ public:
     using OnMember = std::function<void(MemberConnection)>;
     GateProcess(Loop& loop, const PublicKey& gossip_key, bool keys_are_served, OnMember on_member)
         : loop_(loop), gossip_key_(gossip_key), keys_are_served_(keys_are_served), on_member_(std::move(on_member)) {}
-    ~GateProcess() { close(); }
-    GateProcess(const GateProcess&) = delete;
-    GateProcess& operator=(const GateProcess&) = delete;
 
     Result<GateGreeting> start();
     // The connection waits if the gate is busy, and is closed if there is no gate.
@@ -41,13 +38,13 @@ private:
     void on_restarted(const Result<GateGreeting>&);
     void on_readable();
     void restart();
-    void close();
 
     Loop& loop_;
     PublicKey gossip_key_;
     bool keys_are_served_;
     OnMember on_member_;
-    UniqueFd gate_;
+    WatchedFd gate_{loop_};
+    bool has_greeted_ = false;
     std::optional<KeyReading> reading_;
     bool owes_reading_ = false;
     Alarm restart_{loop_, [this] { restart(); }};

@@ -1,8 +1,5 @@
 #include "remote/daemon/gate/listening.h"
 
-#include <arpa/inet.h>
-#include <netinet/in.h>
-
 #include "loader/os/cpu_usage.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/transport/default_port.h"
@@ -14,25 +11,19 @@ namespace omx {
 namespace {
 
 bool udp_port_is_free(int listener) {
-    Endpoint own{.name = {}, .bytes = sizeof own.name};
-    if (getsockname(listener, reinterpret_cast<sockaddr*>(&own.name), &own.bytes) != 0) return true;
-    UniqueFd probe(socket(own.family(), SOCK_DGRAM | SOCK_CLOEXEC, 0));
-    return probe.get() < 0 || bind(probe.get(), own.get(), own.bytes) == 0 || errno != EADDRINUSE;
+    const auto own = Endpoint::of(listener, getsockname);
+    if (!own) return true;
+    UniqueFd probe(socket(own->family(), SOCK_DGRAM | SOCK_CLOEXEC, 0));
+    return probe.get() < 0 || bind(probe.get(), own->get(), own->bytes) == 0 || errno != EADDRINUSE;
 }
 
 }  // namespace
 
 Address bound_address(int socket, Address wanted) {
-    sockaddr_storage at{};
-    socklen_t size = sizeof at;
-    if (wanted.is_unix || getsockname(socket, reinterpret_cast<sockaddr*>(&at), &size) != 0) return wanted;
-    auto& v4 = reinterpret_cast<sockaddr_in&>(at);
-    auto& v6 = reinterpret_cast<sockaddr_in6&>(at);
-    bool is_v4 = at.ss_family == AF_INET;
-    std::array<char, INET6_ADDRSTRLEN> host{};
-    inet_ntop(at.ss_family, is_v4 ? static_cast<void*>(&v4.sin_addr) : &v6.sin6_addr, host.data(), host.size());
+    const auto at = Endpoint::of(socket, getsockname);
+    if (wanted.is_unix || !at) return wanted;
     auto scope = wanted.host.substr(std::min(wanted.host.find('%'), wanted.host.size()));
-    return {.host = host.data() + scope, .port = ntohs(is_v4 ? v4.sin_port : v6.sin6_port)};
+    return {.host = at->host() + scope, .port = at->port()};
 }
 
 // The kernel closes a killed node's io_uring, and with it the listener, shortly after the process is gone. No event

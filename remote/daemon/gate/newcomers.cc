@@ -1,6 +1,4 @@
 #include "remote/daemon/gate/newcomers.h"
-#include "protocol/transport/hang_up.h"
-#include <algorithm>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
@@ -8,7 +6,7 @@ namespace omx {
 namespace {
 
 constexpr size_t kJoinFrameBytes = sizeof(FrameHeader) + JoinHello::kBytes;
-constexpr int64_t kPartUs = 20'000;      // how often one that has come in part is looked at
+constexpr std::chrono::milliseconds kPartPause{20};      // how often one that has come in part is looked at
 
 // A session is spent only on a complete hello.
 FirstFrame state_of_hello(int socket, size_t length) {
@@ -67,54 +65,30 @@ void Newcomers::add(UniqueFd socket) {
     if (first == FirstFrame::nonsense) return;
     if (first == FirstFrame::knock) first = FirstFrame::nothing;  // look() answers it.
     if (first != FirstFrame::nothing && first != FirstFrame::part) return ready_(std::move(socket), first);
-    if (waiting_.size() >= kMost) leave(first_to_drop(waiting_));
     int fd = socket.get();
-    waiting_.push_back({std::move(socket), Clock::now() + patience_, origin_of(fd), first == FirstFrame::part});
-    if (first == FirstFrame::nothing) loop_.watch_readable(fd, [this, fd] { look(fd); });
+    waiting_.add(fd, std::move(socket), origin_of(fd));
 }
 
 void Newcomers::look(int fd) {
-    auto place = std::ranges::find(waiting_, fd, [](auto& n) { return n.socket.get(); });
-    if (place == waiting_.end()) return;
     bool is_closed = has_hung_up(fd);  // Before the peek, which then sees all that was sent.
     auto first = peek_first_frame(fd);
     if (first == FirstFrame::part && is_closed) first = FirstFrame::nonsense;
     switch (first) {
         case FirstFrame::nothing: return;
         case FirstFrame::knock:
-            if (!answer_knock(fd)) leave(place);
+            if (!answer_knock(fd)) waiting_.take(fd);
             return;
         case FirstFrame::part:
-            place->in_part = true;
-            return loop_.unwatch_readable(fd);
+            if (!next_look_.is_set()) next_look_.ring_in(kPartPause);
+            return waiting_.pause(fd);
         case FirstFrame::hello:
         case FirstFrame::files:
         case FirstFrame::tls:
         case FirstFrame::long_hello:
         case FirstFrame::rejoin:
-        case FirstFrame::join_peer: return ready_(leave(place), first);
-        case FirstFrame::nonsense: leave(place);
+        case FirstFrame::join_peer: return ready_(waiting_.take(fd), first);
+        case FirstFrame::nonsense: waiting_.take(fd);
     }
-}
-
-UniqueFd Newcomers::leave(Place place) {
-    auto socket = std::move(place->socket);
-    loop_.unwatch_readable(socket.get());
-    waiting_.erase(place);
-    return socket;
-}
-
-int64_t Newcomers::look_at_clock() {
-    if (waiting_.empty()) return -1;
-    std::vector<int> in_part;
-    for (auto& n : waiting_)
-        if (n.in_part) in_part.push_back(n.socket.get());
-    for (int fd : in_part) look(fd);
-    auto now = Clock::now();
-    while (!waiting_.empty() && waiting_.front().until <= now) leave(waiting_.begin());
-    if (waiting_.empty()) return -1;
-    int64_t left_us = std::chrono::ceil<std::chrono::microseconds>(waiting_.front().until - now).count();
-    return std::ranges::any_of(waiting_, &Newcomer::in_part) ? std::min(left_us, kPartUs) : left_us;
 }
 
 }  // namespace omx

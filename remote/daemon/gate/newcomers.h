@@ -4,11 +4,8 @@
 // Whoever connects may say nothing, or garbage: there are few of them at a time, for a short time, and none is waited
 // for.
 #pragma once
-#include "remote/daemon/gate/crowding.h"
 #include "protocol/wire/frames.h"
-#include "protocol/event/loop.h"
-#include "protocol/base/unique_fd.h"
-#include <vector>
+#include "remote/daemon/gate/waiting_connections.h"
 
 namespace omx {
 
@@ -40,29 +37,19 @@ public:
     // Called with each that has said what it is.
     using Ready = std::function<void(UniqueFd, FirstFrame)>;
     Newcomers(Loop& loop, Ready ready, std::chrono::milliseconds patience = kPatience)
-        : loop_(loop), ready_(std::move(ready)), patience_(patience) {}
-    ~Newcomers() { while (!waiting_.empty()) leave(waiting_.begin()); }
+        : ready_(std::move(ready)), waiting_(loop, kMost, patience, [this](int fd, auto&) { look(fd); }),
+          next_look_(loop, [this] { waiting_.resume_all(); }) {
+        next_look_.ring_in({});      // a flood may leave no descriptor for it
+    }
 
     void add(UniqueFd);
-    // To be called each turn: says for how long the next may wait (µs; -1: for ever).
-    int64_t look_at_clock();
 
 private:
-    using Clock = std::chrono::steady_clock;
-    struct Newcomer {
-        UniqueFd socket;
-        Clock::time_point until;
-        Origin origin;
-        bool in_part = false;      // stays readable, so it is looked at by the clock instead
-    };
-    using Place = std::vector<Newcomer>::iterator;
     void look(int fd);
-    UniqueFd leave(Place);
 
-    Loop& loop_;
     Ready ready_;
-    std::chrono::milliseconds patience_;
-    std::vector<Newcomer> waiting_;      // oldest first
+    WaitingConnections<UniqueFd> waiting_;
+    Alarm next_look_;
 };
 
 }  // namespace omx

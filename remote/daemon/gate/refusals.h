@@ -3,11 +3,9 @@
 // Closing a TCP socket before the peer's hello has been read resets the connection, and the reset may overtake the
 // answer. So a bounded number of sockets stay open for a moment.
 #pragma once
-#include <chrono>
 #include <string>
-#include <vector>
 
-#include "protocol/event/alarm.h"
+#include "remote/daemon/gate/waiting_connections.h"
 
 namespace omx {
 
@@ -17,29 +15,17 @@ public:
     static constexpr std::chrono::seconds kOpenFor{1};
     static constexpr unsigned kMaxLogLinesPerSecond = 10;
 
-    // Makes its timer now, since a flood may leave no descriptor for it.
-    explicit Refusals(Loop& loop) : loop_(loop) { expiry_.ring_in({}); }
-    ~Refusals();
-    Refusals(const Refusals&) = delete;
-    Refusals& operator=(const Refusals&) = delete;
+    explicit Refusals(Loop& loop)
+        : open_(loop, kMaxOpen, kOpenFor, [this](int socket, auto&) { on_readable(socket); }) {}
 
     void refuse(UniqueFd socket, const std::string& reason);
 
 private:
-    using Clock = std::chrono::steady_clock;
-    struct Refused {
-        UniqueFd socket;
-        Clock::time_point until;
-    };
     void log(const std::string& reason);
     void on_readable(int socket);
-    void close_expired();
-    void close(std::vector<Refused>::iterator);
 
-    Loop& loop_;
-    std::vector<Refused> open_;  // Oldest first.
-    Alarm expiry_{loop_, [this] { close_expired(); }};
-    Clock::time_point log_second_ends_;
+    WaitingConnections<UniqueFd> open_;
+    Deadline log_second_ends_;
     unsigned lines_this_second_ = 0;
 };
 

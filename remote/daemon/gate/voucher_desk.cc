@@ -9,34 +9,32 @@
 namespace omx {
 
 VoucherDesk::VoucherDesk(Loop& loop, UniqueFd listener, const KeyView& keys, const MemberIdentity& own)
-    : loop_(loop), listener_(std::move(listener)), keys_(keys), own_(own) {
-    loop_.watch_readable(listener_.get(), [this] { on_connection(); });
+    : listener_(loop),
+      keys_(keys),
+      own_(own),
+      waiting_(loop, kMaxWaiting, WaitingConnections<UniqueFd>::kForEver,
+               [this](int socket, auto&) { on_request(socket); }) {
+    listener_.watch(std::move(listener), [this] { on_connection(); });
 }
 
 void VoucherDesk::on_connection() {
     UniqueFd socket(accept4(listener_.get(), nullptr, nullptr, SOCK_CLOEXEC | SOCK_NONBLOCK));
     auto uid = socket ? peer_uid(socket.get()) : fail("");
     if (!uid) return;
-    if (waiting_.size() >= kMaxWaiting) drop(first_to_drop(waiting_));
     Origin origin{};
     std::memcpy(origin.data(), &*uid, sizeof(uid_t));
-    auto asker = waiting_.insert(waiting_.end(), {std::move(socket), *uid, origin});
-    loop_.watch_readable(asker->socket.get(), [this, asker] { on_request(asker); });
+    const int fd = socket.get();
+    waiting_.add(fd, std::move(socket), origin);
 }
 
-void VoucherDesk::on_request(Place asker) {
+void VoucherDesk::on_request(int socket) {
     std::array<std::byte, DescriptorMessage::kMaxBytes> bytes{};
-    auto got = recv(asker->socket.get(), bytes.data(), bytes.size(), MSG_DONTWAIT);
+    auto got = recv(socket, bytes.data(), bytes.size(), MSG_DONTWAIT);
     if (got < 0 && errno == EAGAIN) return;
     auto request = got > 0 ? from_bytes<VoucherRequest>(View(bytes).first(static_cast<size_t>(got))) : std::nullopt;
-    if (request) std::ignore = send_message(asker->socket.get(), to_bytes(answer(*request, asker->uid)));
-    drop(asker);
-}
-
-void VoucherDesk::drop(Place asker) {
-    auto socket = std::move(asker->socket);
-    waiting_.erase(asker);
-    loop_.unwatch_readable(socket.get());
+    const auto uid = peer_uid(socket);
+    if (request && uid) std::ignore = send_message(socket, to_bytes(answer(*request, *uid)));
+    waiting_.take(socket);
 }
 
 VoucherAnswer VoucherDesk::answer(const VoucherRequest& request, uid_t uid) const {

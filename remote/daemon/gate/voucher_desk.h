@@ -1,11 +1,9 @@
 // The part of a system service's gate that answers this machine's users. It owns their connections.
 #pragma once
-#include <list>
 
-#include "protocol/event/loop.h"
 #include "protocol/security/voucher.h"
 #include "remote/daemon/cluster/key_reading.h"
-#include "remote/daemon/gate/crowding.h"
+#include "remote/daemon/gate/waiting_connections.h"
 
 namespace omx {
 
@@ -16,23 +14,14 @@ public:
     VoucherDesk(Loop&, UniqueFd listener, const KeyView&, const MemberIdentity&);
 
 private:
-    struct Asker {
-        UniqueFd socket;
-        uid_t uid;
-        Origin origin;
-    };
-    using Place = std::list<Asker>::iterator;
-
     void on_connection();
-    void on_request(Place);
-    void drop(Place);
+    void on_request(int socket);
     [[nodiscard]] VoucherAnswer answer(const VoucherRequest&, uid_t) const;
 
-    Loop& loop_;
-    UniqueFd listener_;
+    WatchedFd listener_;
     const KeyView& keys_;
     const MemberIdentity& own_;
-    std::list<Asker> waiting_;  // Oldest first.
+    WaitingConnections<UniqueFd> waiting_;
 };
 
 }  // namespace omx

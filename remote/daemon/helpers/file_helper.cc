@@ -1,8 +1,5 @@
 #include "remote/daemon/helpers/file_helper.h"
 
-#include <sys/mman.h>
-#include <sys/stat.h>
-
 #include <algorithm>
 
 #include "loader/os/local_files.h"
@@ -24,8 +21,7 @@ Status FileHelper::start() {
         }
         return 0;
     }));
-    helper_ = std::move(ours);
-    loop_.watch_readable(helper_.get(), [this] { on_readable(); });
+    helper_.watch(std::move(ours), [this] { on_readable(); });
     return {};
 }
 
@@ -40,7 +36,7 @@ void FileHelper::send_next() {
 
 void FileHelper::on_readable() {
     auto message = receive_message(helper_.get());
-    if (!message) close();
+    if (!message) helper_.reset();
     if (std::exchange(is_working_, false))
         answer(message ? text_of_long_message(*message) : fail("the process for the node's settings has died"));
     send_next();
@@ -52,11 +48,6 @@ void FileHelper::answer(Result<Bytes> bytes) {
     on_answer(std::move(bytes));
 }
 
-void FileHelper::close() {
-    if (helper_) loop_.unwatch_readable(helper_.get());
-    helper_.reset();
-}
-
 // A child finds out, because is_local_path keeps a descriptor that later forks would close and then go on using.
 bool any_is_served(const std::vector<std::string>& paths) {
     auto answer = ask_child([&] { return std::ranges::all_of(paths, is_local_path) ? "" : "served"; });
@@ -64,20 +55,14 @@ bool any_is_served(const std::vector<std::string>& paths) {
 }
 
 Status send_long_message(int over, View text) {
-    UniqueFd file(memfd_create("message", MFD_CLOEXEC));
-    if (!file || write(file.get(), text.data(), text.size()) != std::ssize(text))
-        return fail_errno("can't pass on the node's settings");
-    return send_message(over, std::array{kLongMessage}, std::array{file.get()});
+    const auto file = make_memory_file("message", text);
+    if (!file) return fail_errno("can't pass on the node's settings", file.error().code);
+    return send_message(over, std::array{kLongMessage}, std::array{file->get()});
 }
 
 Result<Bytes> text_of_long_message(const DescriptorMessage& message) {
     if (message.descriptors.empty()) return fail("no descriptor is left for the node's settings; raise `ulimit -n`");
-    int file = message.descriptors[0].get();
-    struct stat about{};
-    if (fstat(file, &about) != 0) return fail_errno("fstat");
-    Bytes text(static_cast<size_t>(about.st_size));
-    if (pread(file, text.data(), text.size(), 0) != about.st_size) return fail_errno("pread");
-    return text;
+    return read_memory_file(message.descriptors[0].get());
 }
 
 }  // namespace omx

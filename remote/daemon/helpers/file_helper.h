@@ -3,7 +3,7 @@
 #pragma once
 #include <deque>
 
-#include "protocol/event/loop.h"
+#include "protocol/event/watched_fd.h"
 #include "protocol/transport/descriptor_message.h"
 
 namespace omx {
@@ -14,10 +14,7 @@ public:
     using OnAnswer = std::function<void(Result<Bytes>)>;
 
     // `work` runs in a fork, which is made at the first request and again if it has died. The caller reaps it.
-    FileHelper(Loop& loop, Work work) : loop_(loop), work_(std::move(work)) {}
-    ~FileHelper() { close(); }
-    FileHelper(const FileHelper&) = delete;
-    FileHelper& operator=(const FileHelper&) = delete;
+    FileHelper(Loop& loop, Work work) : work_(std::move(work)), helper_(loop) {}
 
     // Requests are carried out in order. One that cannot be sent is answered at once.
     void ask(Bytes request, OnAnswer);
@@ -28,11 +25,9 @@ private:
     void send_next();
     void on_readable();
     void answer(Result<Bytes>);
-    void close();
 
-    Loop& loop_;
     Work work_;
-    UniqueFd helper_;
+    WatchedFd helper_;
     std::deque<std::pair<Bytes, OnAnswer>> requests_;
     bool is_working_ = false;
 };

@@ -2,15 +2,16 @@
 
 #include "protocol/base/child_process.h"
 #include "protocol/base/descriptor_limit.h"
+#include "protocol/base/waiting.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
-#include "protocol/transport/hang_up.h"
 #include "protocol/transport/pass_socket.h"
 
 namespace omx {
 
 void PieceProcess::start() {
-    stop();
+    side_door_.reset();
+    workers_.reset();
     auto workers = make_socket_pair(), doors = make_socket_pair();
     if (!workers || !doors) return;
     PieceServerSetup setup{workers->second.get(), doors->second.get(), options_.piece_bytes, Features::all()};
@@ -23,9 +24,8 @@ void PieceProcess::start() {
     };
     if (!start_helper("omxsup-pieces", {setup.workers, setup.side_door}, serve)) return;
     workers_ = std::move(workers->first);
-    side_door_ = std::move(doors->first);
     limit_bytes_ = setup.limit_bytes;
-    loop_.watch_readable(side_door_.get(), [this] { on_dial_request_(side_door_.get()); });
+    side_door_.watch(std::move(doors->first), [this] { on_dial_request_(side_door_.get()); });
 }
 
 void PieceProcess::add_worker(const PieceClient& client, UniqueFd socket) {
@@ -36,12 +36,6 @@ void PieceProcess::add_worker(const PieceClient& client, UniqueFd socket) {
 
 void PieceProcess::add_peer(UniqueFd socket, uint64_t ticket) {
     if (side_door_) std::ignore = pass_socket(side_door_.get(), socket.get(), ticket, Joins::peer_in);
-}
-
-void PieceProcess::stop() {
-    if (side_door_) loop_.unwatch_readable(side_door_.get());
-    side_door_.reset();
-    workers_.reset();
 }
 
 void PieceProcess::void_tickets() {

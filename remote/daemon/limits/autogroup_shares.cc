@@ -1,7 +1,5 @@
 #include "remote/daemon/limits/autogroup_shares.h"
 
-#include <fcntl.h>
-
 #include <algorithm>
 #include <cmath>
 #include <ranges>
@@ -9,7 +7,7 @@
 
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_status.h"
-#include "protocol/base/unique_fd.h"
+#include "protocol/base/descriptor_io.h"
 
 namespace omx {
 namespace {
@@ -27,9 +25,8 @@ bool has_runnable_thread(HomePid pid) {
 
 // False if this group cannot be changed at all.
 bool try_to_renice(const Autogroup& group, int nice) {
-    auto text = std::to_string(nice);
-    UniqueFd file(open(autogroup_file(group.member).c_str(), O_WRONLY | O_CLOEXEC));
-    return file && (write(file.get(), text.data(), text.size()) > 0 || errno == EAGAIN);
+    const auto written = write_text_file(autogroup_file(group.member), std::to_string(nice));
+    return written || written.error().code == EAGAIN;
 }
 
 // Busy groups come first, and among them the one that weighs most above its due. False if nothing is left to do.

@@ -8,8 +8,10 @@
 #include <sstream>
 
 #include "loader/os/cpu_usage.h"
+#include "loader/os/memory_left.h"
 #include "loader/os/proc_fields.h"
 #include "protocol/base/descriptor_io.h"
+#include "protocol/base/words.h"
 
 namespace omx {
 namespace {
@@ -27,15 +29,9 @@ bool set(const fs::path& file, const Value& value) {
     return write_text_file(file, fmt::format("{}", value)).has_value();
 }
 
-std::optional<uint64_t> number_in(const fs::path& file) {
-    uint64_t number = 0;
-    return std::istringstream(read_proc_file(file)) >> number ? std::optional(number) : std::nullopt;
-}
-
 std::set<std::string> wanted_among(const std::string& list, char separator) {
     std::set<std::string> found;
-    std::istringstream names(list.substr(0, list.find('\n')));
-    for (std::string name; std::getline(names, name, separator);)
+    for (const auto& name : split(stripped(list), separator))
         if (name == "memory" || name == "pids" || name == "cpu") found.insert(name);
     return found;
 }
@@ -99,9 +95,9 @@ std::optional<uint64_t> tasks_left(const std::vector<OwnCgroup>& groups) {
     std::optional<uint64_t> left;
     for (const auto& group : groups)
         for (auto directory = group.directory; directory.has_relative_path(); directory = directory.parent_path())
-            if (auto most = number_in(directory / "pids.max"))
+            if (auto most = number_in_file(directory / "pids.max"))
                 left = std::min(left.value_or(*most),
-                                *most - std::min(*most, number_in(directory / "pids.current").value_or(0)));
+                                *most - std::min(*most, number_in_file(directory / "pids.current").value_or(0)));
     return left;
 }
 
@@ -159,7 +155,7 @@ void GuestCgroups::tighten() {
 void GuestCgroups::limit_tasks(pid_t job) const {
     for (const auto& group : groups_) {
         auto directory = directory_of(group, job);
-        auto tasks = std::max<uint64_t>(settings_.tasks.job, number_in(directory / "pids.current").value_or(0));
+        auto tasks = std::max<uint64_t>(settings_.tasks.job, number_in_file(directory / "pids.current").value_or(0));
         set(directory / "pids.max",
             settings_.tasks.job == TaskLimits::kNone ? "max" : std::to_string(tasks + kTasksBesideGuests));
     }
@@ -194,13 +190,7 @@ const OwnCgroup* GuestCgroups::with_memory() const {
 std::optional<uint64_t> GuestCgroups::memory_in_use(pid_t job) const {
     const auto* group = with_memory();
     if (!group) return std::nullopt;
-    auto directory = directory_of(*group, job);
-    auto used = number_in(directory / (group->is_unified ? "memory.current" : "memory.usage_in_bytes")).value_or(0);
-    auto stat = read_proc_file(directory / "memory.stat");
-    std::string total = group->is_unified ? "" : "total_";
-    for (const char* cache : {"inactive_file", "active_file"})
-        used -= std::min(used, field_number(stat, total + cache).value_or(0));
-    return used;
+    return cgroup_memory_in_use(directory_of(*group, job), group->is_unified).value_or(0);
 }
 
 void GuestCgroups::limit_memory(pid_t job, uint64_t bytes) const {

@@ -7,6 +7,7 @@
 #include <sstream>
 
 #include "loader/os/cpu_usage.h"
+#include "loader/os/proc_fields.h"
 
 namespace omx {
 namespace {
@@ -18,9 +19,8 @@ uint64_t resident_bytes(HomePid pid) {
 }
 
 uint64_t proportional_bytes(HomePid pid) {
-    auto text = read_proc_file(fmt::format("/proc/{}/smaps_rollup", pid.value));
-    auto at = text.find("\nPss:");
-    return at == std::string::npos ? resident_bytes(pid) : std::strtoull(text.c_str() + at + 5, nullptr, 10) << 10;
+    auto kib = field_number(read_proc_file(fmt::format("/proc/{}/smaps_rollup", pid.value)), "Pss");
+    return kib ? *kib << 10 : resident_bytes(pid);
 }
 
 }  // namespace

@@ -11,7 +11,6 @@
 #include "remote/base/node_log.h"
 #include "remote/files/contents/content_cache.h"
 #include "loader/os/scheduling.h"
-#include "protocol/transport/hang_up.h"
 #include "protocol/transport/link.h"
 #include "protocol/event/load.h"
 #include "protocol/event/loop.h"
@@ -32,6 +31,8 @@
 #include "remote/daemon/main/session.h"
 #include "remote/daemon/main/start_conditions.h"
 #include "remote/process/records/stop_signals.h"
+#include "protocol/base/pidfd.h"
+#include "protocol/base/descriptor_io.h"
 #include <algorithm>
 #include <csignal>
 #include <cstdio>
@@ -42,7 +43,6 @@
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/un.h>
 #include <sys/wait.h>
 
@@ -238,15 +238,13 @@ void Node::end_jobs_of(const PublicKey& member) {
     exports_.stop();
     pieces_.void_tickets();
     for (auto& [pid, s] : sessions_)
-        if (s.member && s.member->member == member) syscall(SYS_pidfd_send_signal, s.pidfd.get(), kEndSession, nullptr, 0);
+        if (s.member && s.member->member == member) send_signal(s.pidfd.get(), kEndSession);
 }
 
 Status Node::serve() {
     auto look_again_us = kSpareDelayUs;
     while (!(asked_to_end_ || is_abandoned_) || (interrupts_ < 2 && jobs() > 0)) {
-        auto wait_us = newcomers_.look_at_clock();
-        if (!spare_) wait_us = wait_us < 0 ? look_again_us : std::min(wait_us, look_again_us);
-        auto turn = loop_.run_once(wait_us);
+        auto turn = loop_.run_once(spare_ ? -1 : look_again_us);
         if (!turn) return std::unexpected(turn.error());
         look_again_us = *turn ? kSpareDelayUs : kNextLookUs;
         if (!*turn && !spare_ && awaits_jobs() && has_free_cpu()) make_spare();
@@ -426,16 +424,12 @@ void Node::join_session(UniqueFd socket, FirstFrame first) {
 
 void Node::make_spare() {
     auto cache = make_socket_pair();
-    int news[2], doors[2], side_doors[2];
-    if (!cache || pipe2(news, O_CLOEXEC | O_NONBLOCK) < 0) {
+    auto news = make_pipe(O_NONBLOCK);
+    auto doors = make_socket_pair(), side_doors = make_socket_pair();
+    if (!cache || !news || !doors || !side_doors) {
         print_to_stderr("omxsup node: no descriptors left\n");
         return;
     }
-    UniqueFd news_reader(news[0]), news_writer(news[1]);
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, doors) < 0) return;
-    UniqueFd our_door(doors[0]), its_door(doors[1]);
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, side_doors) < 0) return;
-    UniqueFd our_side_door(side_doors[0]), its_side_door(side_doors[1]);
     SessionToken token;
     if (getrandom(token.data(), token.size(), 0) != static_cast<ssize_t>(token.size())) return;
     auto slot = accounts_.prepare_session();
@@ -448,21 +442,21 @@ void Node::make_spare() {
     if (pid == 0) {
         setsid();      // ^C at the node's terminal is for the daemon, which then ends us
         if (!die_with_parent(daemon)) _exit(1);
-        _exit(run_session({.socket = {}, .door = std::move(its_door), .cache = std::move(cache->second),
-                           .side_door = std::move(its_side_door), .token = token, .news = std::move(news_writer),
+        _exit(run_session({.socket = {}, .door = std::move(doors->second), .cache = std::move(cache->second),
+                           .side_door = std::move(side_doors->second), .token = token, .news = std::move(news->writer),
                            .tasks = accounts_.enter_session(slot), .exports = exports_.door_for_worker()},
                           options_));
     }
     auto& s = sessions_[pid];
-    s.pidfd.reset(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
+    s.pidfd = open_pidfd(pid);
     s.cache = std::move(cache->first);
-    s.side_door = std::move(our_side_door);
+    s.side_door = std::move(side_doors->first);
     s.token = token;
-    s.news = std::move(news_reader);
+    s.news = std::move(news->reader);
     loop_.watch_readable(s.news.get(), [this, pid] { on_news(pid); });
     loop_.watch_readable(s.side_door.get(), [this, door = s.side_door.get()] { on_wish(door); });
     spare_ = pid;
-    spare_door_ = std::move(our_door);
+    spare_door_ = std::move(doors->first);
 }
 
 // Which home it is says the worker, after the hello: only then its requests to the cache are served.
@@ -508,9 +502,8 @@ void Node::end_sessions() {
     loop_.unwatch_readable(listener_.get());
     spare_door_.reset();                       // it sees its end
     for (int signal : {kEndSession, SIGKILL}) {
-        for (auto& [pid, s] : sessions_) syscall(SYS_pidfd_send_signal, s.pidfd.get(), signal, nullptr, 0);
-        auto until = std::chrono::steady_clock::now() + std::chrono::milliseconds(kPatienceMs);
-        while (!sessions_.empty() && std::chrono::steady_clock::now() < until)
+        for (auto& [pid, s] : sessions_) send_signal(s.pidfd.get(), signal);
+        for (auto until = deadline_in(std::chrono::milliseconds(kPatienceMs)); !sessions_.empty() && !has_passed(until);)
             if (!loop_.run_once(100'000)) break;
     }
 }
@@ -525,10 +518,7 @@ int node_main(const NodeOptions& given) {
     NodeConfig config(given);
     Status done = config.load(load_policy());
     const auto& options = config.options();
-    LoopKind kind = options.link == "epoll"      ? LoopKind::epoll
-                    : options.link == "io_uring" ? LoopKind::io_uring
-                                                 : LoopKind::automatic;
-    auto loop = Loop::make(kind);
+    auto loop = Loop::make(loop_kind_named(options.link));
     if (done) done = loop ? lend_only(options.cpus) : Status(std::unexpected(loop.error()));
     if (done) {
         Node node(config, **loop);

@@ -1,15 +1,14 @@
 #include "remote/files/delegation/direct_access.h"
 
 #include <fcntl.h>
-#include <poll.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 
 #include "loader/dump/capture.h"
 #include "loader/procfs/mapped_file_id.h"
+#include "protocol/base/waiting.h"
 #include "protocol/files/requests.h"
-#include "protocol/transport/hang_up.h"
 #include "protocol/transport/pass_socket.h"
 
 namespace omx {

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "protocol/transport/hang_up.h"
+#include "protocol/base/waiting.h"
 
 namespace omx {
 

@@ -3,11 +3,11 @@
 #include <sys/random.h>
 
 #include <algorithm>
-#include <sstream>
 
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/monotonic.h"
+#include "protocol/base/words.h"
 
 namespace omx {
 namespace {
@@ -80,10 +80,7 @@ std::string command_line_at_home(HomePid pid) {
     for (auto tid : text.empty() ? tasks_of(pid) : std::vector<HomeTid>())
         if (text.empty() && tid.value != pid.value) text = read_unless_locked(tid, "cmdline");
     text.erase(text.find_last_not_of('\0') + 1);
-    std::istringstream stream(text);
-    std::vector<std::string> words;
-    for (std::string word; std::getline(stream, word, '\0');) words.push_back(word);
-    return as_command_line(words);
+    return as_command_line(split(text, '\0'));
 }
 
 }  // namespace omx

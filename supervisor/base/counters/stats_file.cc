@@ -4,12 +4,13 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <filesystem>
-#include <sstream>
 #include <thread>
 
 #include "loader/os/cpu_usage.h"
 #include "protocol/base/unique_fd.h"
+#include "protocol/base/words.h"
 #include "supervisor/base/os/output.h"
 
 namespace omx {
@@ -53,23 +54,22 @@ UniqueFd lock_latest(int fd) {
 
 // False if the program writes there too, as with --stats=/dev/stdout. Such a file must stay the one that it has open.
 bool has_only_reports(const std::string& text) {
-    std::istringstream lines(text);
-    for (std::string line; std::getline(lines, line);)
-        if (line != "{" && line != "}" && !line.starts_with("  ")) return false;
-    return true;
+    return std::ranges::all_of(split(text),
+                               [](auto& line) { return line == "{" || line == "}" || line.starts_with("  "); });
 }
 
 // By rename, so that a reader sees the old text or the new one. Where that would change the file's owner or links, or
 // the directory is read-only, it is rewritten in place.
 Status replace_content(int file, const std::string& text) {
     auto old = status_of(file);
-    auto path = path_of(file), temporary = path + ".XXXXXX";
-    if (UniqueFd next(old.st_nlink == 1 ? mkostemp(temporary.data(), O_CLOEXEC) : -1); next) {
-        bool alike = fchown(next.get(), old.st_uid, old.st_gid) == 0 && fchmod(next.get(), old.st_mode & 0777) == 0;
-        auto written = write_text(next.get(), text, kFailure);
-        if (alike && written && rename(temporary.c_str(), path.c_str()) == 0) return {};
-        unlink(temporary.c_str());
-        OMX_TRY(written);
+    auto make_alike = [&](int next) {
+        return fchown(next, old.st_uid, old.st_gid) == 0 && fchmod(next, old.st_mode & 0777) == 0;
+    };
+    if (old.st_nlink == 1) {
+        auto replaced = replace_file(path_of(file), text, kFailure, make_alike);
+        // Rewriting a file for which there is no room would only lose its text.
+        if (replaced || std::ranges::count(std::array{ENOSPC, EDQUOT, EFBIG, EIO}, replaced.error().code))
+            return replaced;
     }
     if (ftruncate(file, 0) < 0) return fail_errno(kFailure);
     return write_text(file, text, kFailure);

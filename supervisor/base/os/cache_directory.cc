@@ -1,12 +1,10 @@
 #include "supervisor/base/os/cache_directory.h"
 
-#include <fcntl.h>
 #include <sys/stat.h>
 
 #include <filesystem>
 
 #include "loader/os/local_files.h"
-#include "protocol/base/unique_fd.h"
 #include "supervisor/base/os/output.h"
 
 namespace omx {
@@ -54,14 +52,7 @@ bool make_private_directory(const std::string& path) {
 Status replace_cached_file(const std::string& path, std::string_view content) {
     if (!is_local_path(path)) return fail(fmt::format("can't write {}: it is not on a local disk", path));
     make_cache_directory(std::filesystem::path(path).parent_path());
-    auto temporary = path + ".XXXXXX";
-    auto failure = "can't write " + path;
-    UniqueFd file(mkostemp(temporary.data(), O_CLOEXEC));
-    if (!file) return fail_errno(failure);
-    auto written = write_text(file.get(), content, failure);
-    if (written && rename(temporary.c_str(), path.c_str()) < 0) written = fail_errno(failure);
-    if (!written) unlink(temporary.c_str());
-    return written;
+    return replace_file(path, content, "can't write " + path);
 }
 
 }  // namespace omx

@@ -16,9 +16,9 @@ void redirect_to_null(int fd) {
     if (null) dup3(null.get(), fd, O_CLOEXEC);
 }
 
-int exit_status_after(const Error& error) {
-    print_to_stderr("omxsup: {}\n", printable(error.what));
-    return kExitOurFailure;
+int exit_status_of(const Result<int>& status) {
+    if (!status && !status.error().what.empty()) print_to_stderr("omxsup: {}\n", printable(status.error().what));
+    return status.value_or(kExitOurFailure);
 }
 
 int with_checked_stdout(const std::function<int()>& command) {

@@ -9,8 +9,11 @@ namespace omx {
 // Closes what `fd` refers to, but keeps its number valid for those that still write to it.
 void redirect_to_null(int fd);
 
-// Says what has failed, and returns 125.
-int exit_status_after(const Error&);
+// After an error these say what has failed, and return 125. An error without a text has been reported already.
+int exit_status_of(const Result<int>&);
+inline int exit_status_of(const Status& done) {
+    return exit_status_of(done ? Result<int>(0) : std::unexpected(done.error()));
+}
 
 // Runs a command and returns its status, or 125 with a message if its standard output could not be written.
 int with_checked_stdout(const std::function<int()>& command);

@@ -2,6 +2,7 @@
 #include <csignal>
 
 #include "protocol/base/stderr.h"
+#include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/transport/default_port.h"
 #include "protocol/transport/tunnel_address.h"
@@ -22,8 +23,7 @@ AddOptions options_for(const KeyStore& store, const ClusterOptions& o) {
     if (!o.system) bind_unit_to_this_machine();
     auto nodes = nodes_of_cluster();
     auto own = nodes && !nodes->empty() ? Address::parse(nodes->front().address) : fail("");
-    return {.service = o.system ? ServiceKind::system : ServiceKind::personal,
-            .port = own ? own->port : store.port().value_or(kDefaultPort)};
+    return {.service = o.service(), .port = own ? own->port : store.port().value_or(kDefaultPort)};
 }
 
 Status add_one(const KeyStore& store, const std::string& machine, AddOptions options, bool forces) {
@@ -69,8 +69,8 @@ Result<std::string> upgrade_one(const KeyStore& store, const ClusterAdmin& admin
 // What has kept one node from starting is likely to hit the next one too.
 Status stop_restarting(size_t machines_left) {
     if (machines_left == 0) return fail("");
-    return fail(fmt::format("stopping here, with {} more machine{} untouched; correct that, and run the command again",
-                            machines_left, machines_left == 1 ? "" : "s"));
+    return fail(fmt::format("stopping here, with {} untouched; correct that, and run the command again",
+                            counted(machines_left, "more machine")));
 }
 
 }  // namespace
@@ -79,7 +79,7 @@ Status stop_restarting(size_t machines_left) {
 Status add_members(const KeyStore& store, const ClusterOptions& o) {
     OMX_TRY(store.cluster_key());
     auto options = options_for(store, o);
-    options.role = o.submit_only ? MemberRole::submit : MemberRole::node;
+    options.role = o.role();
     options.restart = o.restart ? AddOptions::Restart::always : AddOptions::Restart::never;
     std::vector<std::optional<Status>> results(o.machines.size());
     auto add = [&](size_t index) {
@@ -104,16 +104,13 @@ Status add_members(const KeyStore& store, const ClusterOptions& o) {
 }
 
 Status upgrade_members(const KeyStore& store, const ClusterOptions& o) {
-    auto admin = ClusterAdmin::open(store);
-    if (!admin) return std::unexpected(admin.error());
-    auto chosen = admin->select(o.machines);
-    if (!chosen) return std::unexpected(chosen.error());
-    const auto& members = *chosen;
+    const auto admin = OMX_VALUE(ClusterAdmin::open(store));
+    const auto members = OMX_VALUE(admin.select(o.machines));
     auto options = options_for(store, o);
     size_t done = 0, failures = 0;
     for (const auto& member : members) {
         auto step = fmt::format("[{}/{}] {}", ++done, members.size(), member.name);
-        auto runs = upgrade_one(store, *admin, member, options);
+        auto runs = upgrade_one(store, admin, member, options);
         if (!runs)
             failures++, print_to_stderr("omxsup: {} is not upgraded: {}\n", step, runs.error().what);
         else

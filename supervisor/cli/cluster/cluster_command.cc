@@ -17,16 +17,12 @@ namespace omx {
 
 namespace {
 
-MemberRole role_of(const ClusterOptions& o) { return o.submit_only ? MemberRole::submit : MemberRole::node; }
-
-ServiceKind service_of(const ClusterOptions& o) { return o.system ? ServiceKind::system : ServiceKind::personal; }
-
 Result<std::string> start_first_node(const KeyStore& store, const ClusterOptions& o) {
     std::vector<std::string> options;
     if (!o.name.empty()) options.push_back("--name=" + o.name);
     if (!o.listen.empty()) options.push_back("--listen=" + o.listen);
     OMX_TRY(store.save_node_options(options));
-    return o.no_start ? "" : start_node_service(service_of(o), options);
+    return o.no_start ? "" : start_node_service(o.service(), options);
 }
 
 Status init(const KeyStore& store, const ClusterOptions& o) {
@@ -50,7 +46,7 @@ Status init(const KeyStore& store, const ClusterOptions& o) {
 }
 
 Status token(const KeyStore& store, const ClusterOptions& o) {
-    auto made = store.issue_token({role_of(o), o.name}, std::time(nullptr));
+    auto made = store.issue_token({o.role(), o.name}, std::time(nullptr));
     if (!made) return std::unexpected(made.error());
     fmt::print("{}\n", made->text());
     std::fflush(stdout);
@@ -63,17 +59,16 @@ Status token(const KeyStore& store, const ClusterOptions& o) {
 }
 
 Status list(const KeyStore& store, const ClusterOptions& o) {
-    auto own = store.identity();
-    auto members = own ? store.members() : std::unexpected(own.error());
-    auto revocations = members ? store.revocations() : std::unexpected(members.error());
-    if (!revocations) return std::unexpected(revocations.error());
+    const auto own = OMX_VALUE(store.identity());
+    const auto members = OMX_VALUE(store.members());
+    const auto revocations = OMX_VALUE(store.revocations());
     size_t width = 4;
-    for (const auto& member : *members) width = std::max(width, member.name.size());
+    for (const auto& member : members) width = std::max(width, member.name.size());
     auto rows = Json::array();
     if (!o.json) fmt::print("{:<{}}  {:<16}  ROLE\n", "NAME", width, "KEY");
-    for (const auto& member : *members) {
+    for (const auto& member : members) {
         std::string_view role = member.role == MemberRole::node ? "node" : "submit";
-        bool is_removed = is_revoked(*revocations, member.member), is_home = member.member == own->admission.member;
+        bool is_removed = is_revoked(revocations, member.member), is_home = member.member == own.admission.member;
         auto login = printable(store.login_of(member.member));
         auto remark = is_home ? " (this machine)" : login.empty() ? "" : fmt::format(" (added as {})", login);
         if (o.json)
@@ -105,19 +100,19 @@ Status leave(const KeyStore& store, const ClusterOptions& o) {
             "the cluster key is here, and without it no member can be added or removed; add --force to delete it");
     if (node_is_running() && isatty(STDERR_FILENO))
         print_to_stderr("omxsup: stopping the node; its guests go home first\n");
-    OMX_TRY(stop_node_service(service_of(o)));
-    OMX_TRY(delete_keys(store, service_of(o)));
+    OMX_TRY(stop_node_service(o.service()));
+    OMX_TRY(delete_keys(store, o.service()));
     fmt::print("This machine has left the cluster, and its keys are deleted.\n");
     return {};
 }
 
-Status run_action(const ClusterOptions& o) {
+}  // namespace
+
+Status run_command(const ClusterOptions& o) {
     bool creates = o.action == ClusterOptions::Action::init;
     if (!o.system && !creates && system_service_in_use())
         return fail("you have no cluster of your own; to manage this machine's system service, add --system as root");
-    auto opened = o.system ? open_system_keys(creates ? IfAbsent::create : IfAbsent::fail) : KeyStore::of_user();
-    if (!opened) return std::unexpected(opened.error());
-    const auto& store = *opened;
+    const auto store = OMX_VALUE(open_keys(o.service(), creates ? IfAbsent::create : IfAbsent::fail));
     switch (o.action) {
         case ClusterOptions::Action::init:
             return init(store, o);
@@ -144,9 +139,5 @@ Status run_action(const ClusterOptions& o) {
     }
     return {};
 }
-
-}  // namespace
-
-int cluster_main(const ClusterOptions& o) { return exit_status_of(run_action(o)); }
 
 }  // namespace omx

@@ -1,7 +1,7 @@
 // `omxsup cluster`: founding a cluster, and admitting and removing its members.
 #pragma once
-#include <string>
-#include <vector>
+#include "protocol/security/admission.h"
+#include "supervisor/cli/service/node_service.h"
 
 namespace omx {
 
@@ -12,15 +12,17 @@ struct ClusterOptions {
     std::string name, listen;           // Of the first node, or the name that a token fixes.
     bool no_start = false, submit_only = false, json = false, force = false, system = false, restart = false,
          drain = false, follow = false, end_guests = false;
+
+    [[nodiscard]] ServiceKind service() const { return system ? ServiceKind::system : ServiceKind::personal; }
+    [[nodiscard]] MemberRole role() const { return submit_only ? MemberRole::submit : MemberRole::node; }
 };
 
-// Returns 0, or 125 after a line that says why.
-int cluster_main(const ClusterOptions&);
+Status run_command(const ClusterOptions&);
 
 struct NodeOptions;
 // `omxsup node`, which first joins a cluster if it is given a token.
-int join_and_run_node(const NodeOptions&);
+Result<int> run_command(const NodeOptions&);
 // Says what would keep that from starting once the present node has stopped.
-int check_node_main(const NodeOptions&);
+Status check_node(const NodeOptions&);
 
 }  // namespace omx

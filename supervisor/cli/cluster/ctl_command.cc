@@ -3,11 +3,11 @@
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
+#include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/options/reasons.h"
-#include "supervisor/base/os/output.h"
 #include "supervisor/cli/cluster/member_commands.h"
-#include "supervisor/cli/run/tools.h"
+#include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/service/drain_watch.h"
 #include "supervisor/cli/service/system_setup.h"
 #include "supervisor/cli/status/process_rows.h"
@@ -43,14 +43,12 @@ Result<MovedFrame> bring(HomePid pid) {
 
 // It goes on until a listing shows nothing new, because guests fork meanwhile.
 Status bring_all(bool is_silent) {
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) return std::unexpected(loop.error());
     raise_limit_of_files();
     std::map<HomePid, std::string> failures;
     Status outcome;
     for (bool has_asked = true; std::exchange(has_asked, false);) {
         outcome = {};
-        for (const auto& [pid, row] : collect_rows(**loop)) {
+        for (const auto& [pid, row] : collect_rows()) {
             if (row.placed.place == "home") {
                 if (Reason::from_peer(row.placed.why).cause == Cause::shared_file)
                     std::ignore = bring(pid);  // That cancels its return trip.
@@ -96,20 +94,21 @@ Json json_of(const NodeStatus& status) {
 
 std::string summary_of(const NodeStatus& status) {
     auto state = status.closure == Closure::open ? "open" : fmt::format("closed: {}", describe(status.closure));
-    return fmt::format("{} has {} guest{}, and is {}", status.name, status.guests, status.guests == 1 ? "" : "s",
-                       state);
+    return fmt::format("{} has {}, and is {}", status.name, counted(status.guests, "guest"), state);
 }
 
-int ctl_main(const CtlOptions& options) {
-    if (!options.where.is_local()) return exit_status_of(steer_members(options));
-    auto status = carry_out(options);
-    if (!status) return exit_status_after(status.error());
-    if (options.json) return fmt::print("{}\n", json_of(*status).line()), 0;
+Status run_command(const CtlOptions& options) {
+    if (!options.where.is_local()) return steer_members(options);
+    const auto status = OMX_VALUE(carry_out(options));
+    if (options.json) {
+        fmt::print("{}\n", json_of(status).line());
+        return {};
+    }
     auto no = [](bool is_set) { return is_set ? "" : "no"; };
-    const auto& modes = status->modes;
-    fmt::print("{} ({}block {}stay {}lstay {}quiet)\n", summary_of(*status), no(modes.block), no(modes.stay),
+    const auto& modes = status.modes;
+    fmt::print("{} ({}block {}stay {}lstay {}quiet)\n", summary_of(status), no(modes.block), no(modes.stay),
                no(modes.lstay), no(modes.quiet));
-    return 0;
+    return {};
 }
 
 }  // namespace omx

@@ -2,14 +2,8 @@
 
 #include "protocol/base/stderr.h"
 #include "supervisor/base/options/run_options.h"
-#include "supervisor/base/os/output.h"
 
 namespace omx {
-
-int exit_status_of(const Status& done) {
-    if (done) return 0;
-    return done.error().what.empty() ? kExitOurFailure : exit_status_after(done.error());
-}
 
 void say_now(const std::string& line) {
     fmt::print("{}\n", line);

@@ -2,7 +2,7 @@
 #pragma once
 #include "supervisor/cli/cluster/cluster_command.h"
 #include "supervisor/cli/members/cluster_admin.h"
-#include "supervisor/cli/run/tools.h"
+#include "supervisor/cli/run/commands.h"
 
 namespace omx {
 
@@ -30,7 +30,6 @@ Result<std::vector<OrderOutcome>> order_members(const NodeChoice&, const AdminOr
 // The answer to AdminOrder::kGuests.
 Status print_guest_records();
 
-int exit_status_of(const Status&);
 void say_now(const std::string& line);
 // It leaves out a line that repeats the one before.
 OnProgress progress_of(const std::string& machine);

@@ -3,6 +3,7 @@
 
 #include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
+#include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
 #include "supervisor/base/os/terminal.h"
@@ -67,14 +68,13 @@ Status remove_member(const KeyStore& store, const ClusterOptions& o) {
     }
     if (o.drain) OMX_TRY(drain_member(*admin, *member));
     auto guests = guests_on(*admin, *member);
-    auto counted = fmt::format("{} guest{}", guests, guests == 1 ? "" : "s");
     if (guests > 0 && asks &&
-        !is_confirmed(
-            fmt::format("this ends {} on {}, which --drain would save. Remove it now?", counted, member->name)))
+        !is_confirmed(fmt::format("this ends {} on {}, which --drain would save. Remove it now?",
+                                  counted(guests, "guest"), member->name)))
         return fail(member->name + " stays a member");
     OMX_TRY(store.add_revocations(std::array{admin->revoke(*member)}));
     fmt::print("Removed {} with key {}{}. {}\n", member->name, fingerprint(member->member),
-               guests > 0 ? ", which ends " + counted + " there" : "",
+               guests > 0 ? ", which ends " + counted(guests, "guest") + " there" : "",
                node_is_running() ? "The other members learn it by gossip."
                                  : "Start this machine's node, so that the other members learn it.");
     return {};
@@ -82,15 +82,12 @@ Status remove_member(const KeyStore& store, const ClusterOptions& o) {
 
 Result<std::vector<OrderOutcome>> order_members(const NodeChoice& where, const AdminOrder& order) {
     bool is_system = where.system || KeyStore::of_administrator().directory() == kSystemKeyDirectory;
-    auto store = is_system ? open_system_keys(IfAbsent::fail) : KeyStore::of_user();
-    auto admin = store ? ClusterAdmin::open(*store) : std::unexpected(store.error());
-    if (!admin) return std::unexpected(admin.error());
-    auto members = admin->select(where.all ? std::vector<std::string>() : std::vector{where.node});
-    if (!members) return std::unexpected(members.error());
-    std::vector<OrderOutcome> outcomes(members->size());
-    for_each_at_once(members->size(), [&](size_t i) {
-        outcomes[i] = {(*members)[i].name, output_of_order(*admin, (*members)[i], order)};
-    });
+    const auto store = OMX_VALUE(open_keys(is_system ? ServiceKind::system : ServiceKind::personal));
+    const auto admin = OMX_VALUE(ClusterAdmin::open(store));
+    const auto members = OMX_VALUE(admin.select(where.all ? std::vector<std::string>() : std::vector{where.node}));
+    std::vector<OrderOutcome> outcomes(members.size());
+    for_each_at_once(members.size(),
+                     [&](size_t i) { outcomes[i] = {members[i].name, output_of_order(admin, members[i], order)}; });
     for (const auto& [member, output] : outcomes)
         if (!output && !output.error().what.empty()) print_to_stderr("omxsup: {}\n", output.error().what);
     return outcomes;

@@ -5,8 +5,8 @@
 #include <csignal>
 #include <thread>
 
+#include "protocol/base/descriptor_io.h"
 #include "protocol/cluster/system_service.h"
-#include "supervisor/base/os/output.h"
 #include "supervisor/cli/cluster/member_commands.h"
 #include "supervisor/cli/members/member_change.h"
 
@@ -28,6 +28,8 @@ void relay_progress(const std::string& line) {
     if (write_text(STDOUT_FILENO, line + '\n', "") && line == kKeysAreDeleted) await_relay();
 }
 
+}  // namespace
+
 Status carry_out_order(const std::string& verb) {
     if (verb == AdminOrder::kGuests) return print_guest_records();
     if (verb == AdminOrder::kLogs || verb == AdminOrder::kFollowLog)
@@ -40,9 +42,5 @@ Status carry_out_order(const std::string& verb) {
     OMX_TRY(change_node(KeyStore::of_user(), kind, *change, relay_progress));
     return {};
 }
-
-}  // namespace
-
-int order_main(const std::string& verb) { return exit_status_of(carry_out_order(verb)); }
 
 }  // namespace omx

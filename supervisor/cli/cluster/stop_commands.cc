@@ -2,6 +2,7 @@
 #include <csignal>
 
 #include "protocol/base/stderr.h"
+#include "protocol/base/words.h"
 #include "supervisor/base/os/terminal.h"
 #include "supervisor/cli/cluster/member_commands.h"
 #include "supervisor/cli/members/member_change.h"
@@ -21,7 +22,7 @@ public:
     ClusterChange(const KeyStore& store, const ClusterOptions& o, NodeChange::Action action, ChangeWords words)
         : store_(store),
           change_{action, o.end_guests ? StuckGuests::end : StuckGuests::keep},
-          service_(o.system ? ServiceKind::system : ServiceKind::personal),
+          service_(o.service()),
           words_(words) {
         std::signal(SIGPIPE, SIG_IGN);
     }
@@ -88,8 +89,8 @@ private:
 };
 
 Status confirm_destruction(size_t members, const ClusterOptions& o) {
-    auto effect = fmt::format("this stops the nodes of {} member{} and deletes all keys, the cluster key included",
-                              members, members == 1 ? "" : "s");
+    auto effect = fmt::format("this stops the nodes of {} and deletes all keys, the cluster key included",
+                              counted(members, "member"));
     if (o.force) return {};
     if (!can_ask()) return fail(effect + "; there is no terminal to ask on, so add --force");
     const char* guests = o.end_guests ? "Guests that cannot leave are ended" : "Guests go home first";

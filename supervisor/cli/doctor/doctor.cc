@@ -1,4 +1,3 @@
-#include "supervisor/cli/doctor/doctor.h"
 #include "loader/image/cpu_needs.h"
 #include "loader/image/hard_limits.h"
 #include "loader/os/cpu.h"
@@ -19,6 +18,7 @@
 #include "supervisor/links/node/node_channel.h"
 #include "supervisor/links/ssh/tunnel.h"
 #include "supervisor/cli/doctor/policy_command.h"
+#include "supervisor/cli/run/commands.h"
 #include <chrono>
 #include <fmt/ranges.h>
 #include <vector>
@@ -151,7 +151,7 @@ Result<std::vector<Line>> try_node(const std::string& text) {
     auto owner = (*channel)->key() ? Status() : check_listener_owner((*channel)->fd());
     auto loop = Loop::make();
     if (!loop) return std::unexpected(loop.error());
-    Link link(std::move(*channel), **loop);
+    Link link(std::move(*channel), Loop::none());
     auto ours = hello_of_home("omxsup doctor");
     ours.allows_richer_cpu = load_policy().policy.allows_richer_cpus();
     auto node = greet(link, text, ours);
@@ -210,7 +210,7 @@ Json finding_json(const Line& line) {
 
 }  // namespace
 
-int doctor_main(const DoctorOptions& options) {
+int run_command(const DoctorOptions& options) {
     auto lines = examine(options);
     bool usable = true;
     for (auto& line : lines) usable = usable && line.finding.state != State::missing;

@@ -11,11 +11,11 @@
 #include "policy/rules/keys.h"
 #include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
+#include "protocol/base/words.h"
 #include "protocol/cluster/system_service.h"
 #include "remote/daemon/admin/node_config.h"
 #include "remote/daemon/main/start_conditions.h"
-#include "supervisor/base/os/output.h"
-#include "supervisor/cli/run/tools.h"
+#include "supervisor/cli/run/commands.h"
 #include "supervisor/programs/policy/ineffective_settings.h"
 #include "supervisor/programs/policy/landlock.h"
 
@@ -92,9 +92,8 @@ int check(const LoadedPolicy& loaded) {
 // Empty if there is none.
 fs::path executable_of(const std::string& command) {
     const char* path = std::getenv("PATH");
-    std::istringstream directories(command.contains('/') ? "." : path ? path : "/bin:/usr/bin");
     std::error_code unknown;
-    for (std::string directory; std::getline(directories, directory, ':');)
+    for (const auto& directory : split(command.contains('/') ? "." : path ? path : "/bin:/usr/bin", ':'))
         if (auto file = fs::path(directory) / command; fs::is_regular_file(file, unknown))
             return fs::canonical(file, unknown);
     return {};
@@ -118,20 +117,19 @@ Result<ProgramName> program_named(std::string command) {
     return ProgramName{path, command.substr(command.rfind('/') + 1, ProgramName::kMaxNameBytes)};
 }
 
-int explain(const Policy& policy, const PolicyOptions& options) {
-    auto program = program_named(options.subject);
-    if (!program) return exit_status_after(program.error());
-    auto rules = rules_for(policy, *program, geteuid());
+Result<int> explain(const Policy& policy, const PolicyOptions& options) {
+    const auto program = OMX_VALUE(program_named(options.subject));
+    auto rules = rules_for(policy, program, geteuid());
     bool may_leave = rules.placement.stays.empty();
     if (options.json) {
-        auto json = Json::object({{"name", program->name},
-                                  {"program", program->path},
+        auto json = Json::object({{"name", program.name},
+                                  {"program", program.path},
                                   {"may_leave", may_leave},
                                   {"settings", Json::array(rules.applied, json_of_setting)}});
         fmt::print("{}", json.lines());
         return 0;
     }
-    fmt::print("{} ({}) {}. {}\n", printable(program->name), printable(program->path),
+    fmt::print("{} ({}) {}. {}\n", printable(program.name), printable(program.path),
                may_leave ? "may leave home" : "stays at home",
                rules.applied.empty() ? "No rule applies." : "These settings apply:");
     for (const auto* setting : rules.applied) print_setting(*setting);
@@ -173,12 +171,12 @@ std::vector<std::string> problems_of(const LoadedPolicy& loaded) {
     return problems;
 }
 
-int policy_main(const PolicyOptions& options) {
+Result<int> run_command(const PolicyOptions& options) {
     if (options.verb == "keys") return fmt::print("{}", policy_reference()), 0;
     if (options.verb == "check")
         return check(options.subject.empty() ? load_policy() : load_policy_from(options.subject));
     auto loaded = load_policy();
-    if (!loaded.mistake.empty()) return exit_status_after({loaded.mistake});
+    if (!loaded.mistake.empty()) return fail(loaded.mistake);
     if (options.verb == "explain") return explain(loaded.policy, options);
     show(loaded, options.json);
     return 0;

@@ -7,9 +7,8 @@
 #include "loader/os/task_status.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/stderr.h"
-#include "supervisor/base/os/output.h"
-#include "supervisor/cli/jobs/job_commands.h"
 #include "supervisor/cli/jobs/job_processes.h"
+#include "supervisor/cli/run/commands.h"
 #include "supervisor/job/history/job_history.h"
 
 namespace omx {
@@ -18,7 +17,7 @@ namespace {
 // Ends some jobs. It owns what is known of their processes, and which of those have had a signal.
 class Cancellation {
 public:
-    Cancellation(Loop& loop, std::vector<RunningJob> jobs, uint64_t asked) : loop_(loop), jobs_(std::move(jobs)) {
+    Cancellation(std::vector<RunningJob> jobs, uint64_t asked) : jobs_(std::move(jobs)) {
         for (const auto& job : jobs_) processes_.add(job, asked);
     }
 
@@ -27,7 +26,7 @@ public:
         for (const auto& job : jobs_)
             for (const auto& each : job.supervisors)
                 if (each.supervisor) all.push_back(each.supervisor);
-        list_jobs(all, loop_, std::chrono::steady_clock::now() + kListingPatience, request);
+        list_jobs(all, deadline_in(kListingPatience), request);
     }
 
     // Sends the signal once to each process, and waits for so long. Returns whether the jobs are over.
@@ -86,7 +85,7 @@ private:
     bool list_again() {
         auto asked = ticks_since_boot();
         bool is_listed = false;
-        for (auto& job : running_jobs(loop_, JobRequest::identify)) {
+        for (auto& job : running_jobs(JobRequest::identify)) {
             auto same = std::ranges::find_if(
                 jobs_, [&](auto& ours) { return ours.uid == job.uid && ours.identity.id == job.identity.id; });
             if (same == jobs_.end()) continue;
@@ -97,7 +96,6 @@ private:
         return is_listed;
     }
 
-    Loop& loop_;
     std::vector<RunningJob> jobs_;
     JobProcesses processes_;
     std::vector<KnownProcess> left_;
@@ -126,12 +124,9 @@ Result<std::vector<RunningJob>> choose_jobs(const std::vector<RunningJob>& runni
         auto named = jobs_named(running, word);
         std::erase_if(named, [](const RunningJob* job) { return job->processes.empty(); });
         if (named.empty()) return fail(why_not_running(running, word));
-        std::vector<std::string> ids;
-        ids.reserve(named.size());
-        for (const auto* job : named) ids.push_back(job->identity.id);
         if (named.size() > 1)
             return fail(fmt::format("{} jobs are called '{}'; give the ids of those to cancel: {}", named.size(),
-                                    printable(word), fmt::join(ids, " ")));
+                                    printable(word), ids_of(named)));
         if (seen.insert(named.front()).second) chosen.push_back(*named.front());
     }
     return chosen;
@@ -139,31 +134,28 @@ Result<std::vector<RunningJob>> choose_jobs(const std::vector<RunningJob>& runni
 
 }  // namespace
 
-int cancel_main(const CancelOptions& options) {
+Status run_command(const CancelOptions& options) {
     constexpr double kKillPatienceS = 10;
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) return exit_status_after(loop.error());
     uint64_t asked = 0;
     Result<std::vector<RunningJob>> jobs;
     for (bool may_ask_again = true; may_ask_again;) {
         may_ask_again = std::ranges::any_of(options.jobs, is_new_process);
         asked = ticks_since_boot();
-        jobs = choose_jobs(running_jobs(**loop, JobRequest::identify), options.jobs);
+        jobs = choose_jobs(running_jobs(JobRequest::identify), options.jobs);
         if (jobs) break;
         if (may_ask_again) std::this_thread::sleep_for(std::chrono::milliseconds(10));
     }
-    if (!jobs) return exit_status_after(jobs.error());
+    if (!jobs) return std::unexpected(jobs.error());
     // A job may cancel itself, and its terminal or pipe may end with it.
     for (int signal : {SIGHUP, SIGPIPE}) std::signal(signal, SIG_IGN);
-    Cancellation cancellation(**loop, *jobs, asked);
+    Cancellation cancellation(*jobs, asked);
     cancellation.tell_supervisors(JobRequest::cancel);
     bool is_over = options.kill_after_s && cancellation.end_by(SIGTERM, options.kill_after_s);
-    if (!is_over && !cancellation.end_by(SIGKILL, kKillPatienceS))
-        return exit_status_after({cancellation.what_is_left()});
+    if (!is_over && !cancellation.end_by(SIGKILL, kKillPatienceS)) return fail(cancellation.what_is_left());
     for (const auto& job : *jobs)
         fmt::print("job {}{} is cancelled\n", job.identity.id,
                    job.identity.name.empty() ? "" : fmt::format(" ({})", job.identity.name));
-    return 0;
+    return {};
 }
 
 }  // namespace omx

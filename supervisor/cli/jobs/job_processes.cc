@@ -1,19 +1,16 @@
 #include "supervisor/cli/jobs/job_processes.h"
 
-#include <poll.h>
-#include <sys/syscall.h>
-
 #include <algorithm>
 
 #include "loader/os/task_status.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/pidfd.h"
 #include "supervisor/links/control/control_socket.h"
 
 namespace omx {
 namespace {
 
 UniqueFd pidfd_of(const KnownProcess& process) {
-    UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, process.pid.value, 0)));
+    auto pidfd = open_pidfd(process.pid.value);
     return pidfd && process.is_alive() ? std::move(pidfd) : UniqueFd();
 }
 
@@ -75,14 +72,13 @@ std::vector<KnownProcess> JobProcesses::alive() {
 
 int signal_process(const KnownProcess& process, int signal) {
     auto pidfd = pidfd_of(process);
-    bool is_done = !pidfd || syscall(SYS_pidfd_send_signal, pidfd.get(), signal, nullptr, 0) == 0 || errno == ESRCH;
+    bool is_done = !pidfd || send_signal(pidfd.get(), signal) || errno == ESRCH;
     return is_done ? 0 : errno;
 }
 
 void await_end(const KnownProcess& process, double deadline) {
-    auto pidfd = pidfd_of(process);
-    pollfd ended{pidfd.get(), POLLIN, 0};
-    if (pidfd) poll(&ended, 1, static_cast<int>(std::ceil(std::max(0.0, deadline - monotonic_seconds()) * 1000)));
+    await_exit(pidfd_of(process).get(),
+               Deadline(std::chrono::ceil<Deadline::duration>(std::chrono::duration<double>(deadline))));
 }
 
 }  // namespace omx

@@ -4,9 +4,9 @@
 #include <sys/wait.h>
 
 #include <algorithm>
-#include <cstring>
 #include <set>
 
+#include "protocol/base/words.h"
 #include "supervisor/cli/status/process_rows.h"
 #include "supervisor/job/summary/job_summary.h"
 
@@ -46,13 +46,6 @@ std::string as_columns(const std::vector<Cells>& rows, std::string_view sides, s
     return text;
 }
 
-std::string as_local_time(uint64_t unix_ms, const char* format) {
-    auto seconds = static_cast<time_t>(unix_ms / 1000);
-    tm parts{};
-    std::array<char, 64> text{};
-    return localtime_r(&seconds, &parts) && strftime(text.data(), text.size(), format, &parts) ? text.data() : "?";
-}
-
 std::string as_memory(uint64_t bytes) {
     auto mib = static_cast<double>(bytes) / (1 << 20);
     return mib < 1024 ? fmt::format("{:.0f}M", mib) : fmt::format("{:.1f}G", mib / 1024);
@@ -70,7 +63,7 @@ std::string status_of(const JobRecord& job) {
     return job.state == JobRecord::kEnded && job.wait_status ? end_of_command(*job.wait_status) : job.state;
 }
 
-std::string count_of_processes(uint64_t count) { return fmt::format("{} process{}", count, count == 1 ? "" : "es"); }
+std::string count_of_processes(uint64_t count) { return counted(count, "process", "es"); }
 
 }  // namespace
 
@@ -94,11 +87,11 @@ std::string table_of_ended(const std::vector<ShownJob>& jobs, size_t width) {
     for (const auto& [job, user, now] : jobs) {
         if (now) continue;
         homes.insert(job.home);
-        rows.push_back({job.identity.id, or_dash(job.identity.name), job.home,
-                        as_local_time(job.identity.started_ms + job.elapsed_ms, "%b %d %H:%M"), status_of(job),
-                        as_clock(job.elapsed_ms), as_clock(job.cpu_ms) + (job.is_partial ? "+" : ""),
-                        as_memory(job.peak_bytes), std::to_string(job.recovered), std::to_string(job.lost),
-                        job.identity.command});
+        rows.push_back(
+            {job.identity.id, or_dash(job.identity.name), job.home,
+             as_local_time(static_cast<time_t>((job.identity.started_ms + job.elapsed_ms) / 1000), "%b %d %H:%M"),
+             status_of(job), as_clock(job.elapsed_ms), as_clock(job.cpu_ms) + (job.is_partial ? "+" : ""),
+             as_memory(job.peak_bytes), std::to_string(job.recovered), std::to_string(job.lost), job.identity.command});
     }
     if (homes.size() <= 1) rows.front()[2].clear();
     return as_columns(rows, "<<<<<>>>>>", width);
@@ -111,8 +104,9 @@ std::string job_in_full(const ShownJob& shown) {
     auto add = [&](std::string_view what, const std::string& value) { text += fmt::format("{:<13}{}\n", what, value); };
     add("Job", identity.id + (identity.name.empty() ? "" : fmt::format(" ({})", identity.name)));
     add("Command", identity.command);
-    add("Started", fmt::format("{} by {} on {}, as process {}", as_local_time(identity.started_ms, "%Y-%m-%d %H:%M:%S"),
-                               user, job.home, identity.pid.value));
+    add("Started",
+        fmt::format("{} by {} on {}, as process {}", as_local_time(static_cast<time_t>(identity.started_ms / 1000)),
+                    user, job.home, identity.pid.value));
     add("State", fmt::format("{} {} {}{}", job.state, now ? "for" : "after",
                              as_duration(static_cast<double>(job.elapsed_ms) / 1000),
                              job.wait_status ? fmt::format(" ({})", end_of_command(*job.wait_status)) : ""));

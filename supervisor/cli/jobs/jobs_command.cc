@@ -8,11 +8,10 @@
 #include "policy/files/policy_files.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/stderr.h"
-#include "supervisor/base/os/output.h"
-#include "supervisor/cli/jobs/job_commands.h"
 #include "supervisor/cli/jobs/job_processes.h"
 #include "supervisor/cli/jobs/job_views.h"
 #include "supervisor/cli/jobs/running_jobs.h"
+#include "supervisor/cli/run/commands.h"
 #include "supervisor/job/history/job_account.h"
 #include "supervisor/job/history/job_history.h"
 #include "supervisor/job/summary/job_summary.h"
@@ -84,14 +83,14 @@ ShownJob shown_now(const RunningJob& job, const PsRows& earlier) {
 }
 
 // The use of CPUs needs two listings, and so do the peaks of guests.
-std::vector<RunningJob> measure_jobs(Loop& loop, PsRows& earlier) {
+std::vector<RunningJob> measure_jobs(PsRows& earlier) {
     constexpr std::chrono::milliseconds kInterval{300};
-    auto jobs = running_jobs(loop, JobRequest::describe);
+    auto jobs = running_jobs(JobRequest::describe);
     if (jobs.empty()) return jobs;
     for (auto& job : jobs) earlier.merge(job.processes);
     if (!earlier.empty() && std::ranges::all_of(jobs, &RunningJob::is_answering))
         std::this_thread::sleep_for(kInterval);
-    jobs = running_jobs(loop, JobRequest::describe);
+    jobs = running_jobs(JobRequest::describe);
     for (auto& job : jobs) mark_stopped(job.processes);
     return jobs;
 }
@@ -149,15 +148,13 @@ void print_tables(const std::vector<ShownJob>& jobs, bool with_ended, bool with_
 
 }  // namespace
 
-int jobs_main(const JobsOptions& options) {
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) return exit_status_after(loop.error());
+Status run_command(const JobsOptions& options) {
     PsRows earlier;
-    auto running = measure_jobs(**loop, earlier);
+    auto running = measure_jobs(earlier);
     if (!options.job.empty()) {
-        auto job = find_job(running, earlier, options.job);
-        if (!job) return exit_status_after(job.error());
-        return fmt::print("{}", options.json ? json_of(*job).lines() : job_in_full(*job)), 0;
+        const auto job = OMX_VALUE(find_job(running, earlier, options.job));
+        fmt::print("{}", options.json ? json_of(job).lines() : job_in_full(job));
+        return {};
     }
     bool keeps_history = options.all && keeps_job_history(load_policy().policy);
     if (options.all && !keeps_history)
@@ -166,9 +163,11 @@ int jobs_main(const JobsOptions& options) {
     for (const auto& job : running)
         if (!job.processes.empty() || (keeps_history && job.uid == geteuid()))
             add_unless_recorded(jobs, shown_now(job, earlier));
-    if (options.json) return fmt::print("{}", Json::array(jobs, [](auto& job) { return json_of(job); }).lines()), 0;
-    print_tables(jobs, options.all, std::ranges::any_of(running, [](auto& job) { return job.uid != geteuid(); }));
-    return 0;
+    if (options.json)
+        fmt::print("{}", Json::array(jobs, [](auto& job) { return json_of(job); }).lines());
+    else
+        print_tables(jobs, options.all, std::ranges::any_of(running, [](auto& job) { return job.uid != geteuid(); }));
+    return {};
 }
 
 }  // namespace omx

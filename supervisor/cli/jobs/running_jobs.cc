@@ -1,7 +1,6 @@
 #include "supervisor/cli/jobs/running_jobs.h"
 
 #include <algorithm>
-#include <charconv>
 
 #include "loader/os/cpu_usage.h"
 #include "protocol/base/descriptor_limit.h"
@@ -30,12 +29,12 @@ void add_starting(const StartingJob& starting, JobsById& jobs) {
 
 bool RunningJob::is_answering() const { return std::ranges::none_of(supervisors, &JobListing::silent); }
 
-std::vector<RunningJob> running_jobs(Loop& loop, JobRequest request) {
+std::vector<RunningJob> running_jobs(JobRequest request) {
     raise_limit_of_files();  // All supervisors are asked at once.
     JobsById by_id;
     // In this order, a job that begins meanwhile is not missed.
     auto starting = starting_jobs();
-    auto [rows, listings] = survey_jobs(loop, Listing::once, request);
+    auto [rows, listings] = survey_jobs(Listing::once, request);
     for (const auto& job : starting)
         if (!rows.contains(job.identity.pid) && (geteuid() == 0 || job.user == geteuid())) add_starting(job, by_id);
     std::map<pid_t, RunningJob*> by_supervisor;
@@ -69,10 +68,15 @@ std::vector<const RunningJob*> jobs_named(const std::vector<RunningJob>& jobs, c
     return found;
 }
 
+std::string ids_of(const std::vector<const RunningJob*>& jobs) {
+    std::string ids;
+    for (const auto* job : jobs) ids += (ids.empty() ? "" : " ") + job->identity.id;
+    return ids;
+}
+
 bool is_new_process(const std::string& word) {
     constexpr uint64_t kNewMs = 1000;
-    HomePid pid;
-    std::from_chars(word.data(), word.data() + word.size(), pid.value);
+    const HomePid pid(parse_number<pid_t>(word).value_or(0));
     auto process = pid.value > 0 ? KnownProcess::of(pid) : std::nullopt;
     return process && process->age_ms() < kNewMs;
 }

@@ -14,10 +14,12 @@ struct RunningJob {
 };
 
 // The caller's own, or for root all. The oldest is first.
-std::vector<RunningJob> running_jobs(Loop&, JobRequest);
+std::vector<RunningJob> running_jobs(JobRequest);
 
 // Those that a user's word names: by id, else by pid, else by name. Only the caller's own jobs have names.
 std::vector<const RunningJob*> jobs_named(const std::vector<RunningJob>&, const std::string& word);
+// They are separated by blanks.
+std::string ids_of(const std::vector<const RunningJob*>&);
 // After `omxsup run ... &`, the shell's child may not have executed omxsup yet.
 bool is_new_process(const std::string& word);
 // Why the word names none of them, and what may have been meant.

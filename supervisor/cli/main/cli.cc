@@ -9,35 +9,20 @@
 #include <algorithm>
 #include <charconv>
 #include <cstdlib>
+#include <deque>
 #include <fmt/core.h>
 
 namespace omx {
 namespace {
 
 struct Parsed {
-    RunOptions run;
-    NodeOptions node;
-    DoctorOptions doctor;
-    SyscallsOptions syscalls;
-    PsOptions ps;
-    NodeChoice guests_on;
-    MoveOptions move;
-    AttachOptions attach;
-    NodesOptions cluster;
-    WhyOptions why;
-    ClusterOptions members;
-    PolicyOptions policy;
-    TopOptions top;
-    CtlOptions ctl;
-    EventsOptions events;
-    CheckpointOptions checkpoint;
-    MountOptions mount;
-    JobsOptions jobs;
-    CancelOptions cancel;
-    SaveOptions save;
-    RestoreOptions restore;
+    template <class Options> Options& add() { return std::get<Options>(invocations.emplace_back(Options())); }
+    template <class Options> Options& chosen() { return std::get<Options>(invocations.back()); }
+
+    std::deque<Invocation> invocations;  // One for each command that is described. Only a single one is ever run.
+    RunOptions run;                      // of `run` and `restore`
     std::vector<std::string> nodes;      // each may be a list
-    bool insecure = false, local_node = false, home = false, json = false, markdown = false;
+    bool insecure = false, local_node = false, home = false;
     std::string stats, trace;            // empty: stderr
     std::vector<std::string> limits;     // NAME=N
     std::vector<int64_t> skew;           // of CLOCK_REALTIME, CLOCK_MONOTONIC
@@ -45,10 +30,7 @@ struct Parsed {
 
 // What is wrong with it; CLI11's own words would name the biggest number that there is.
 std::string is_pid(const std::string& text) {
-    int pid = 0;
-    auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), pid);
-    bool is_one = error == std::errc() && end == text.data() + text.size() && pid > 0;
-    return is_one ? "" : fmt::format("'{}' is not the number of a process", text);
+    return parse_number<pid_t>(text) > 0 ? "" : fmt::format("'{}' is not the number of a process", text);
 }
 
 std::string to_bytes(std::string& text) {
@@ -164,8 +146,7 @@ std::array<CLI::Option*, 3> add_place_options(CLI::App& app, Parsed& p) {
     return {on, local, home};
 }
 
-CLI::App* add_run(CLI::App& app, Parsed& p) {
-    auto run = app.add_subcommand("run", "Run COMMAND in the cluster, or where you say");
+void add_run(CLI::App* run, Parsed& p) {
     run->footer("COMMAND begins at the first word that is no option.\n"
                 "Give at most one of --on, --local-node and --home. Without them the job runs on the nodes in $OMXSUP_ON\n"
                 "if that is set, else wherever the balancer likes if this machine is in a cluster, else at home.\n"
@@ -202,29 +183,27 @@ CLI::App* add_run(CLI::App& app, Parsed& p) {
     run->add_flag("--spread", p.run.spread)->group("");
     run->add_flag("--no-room", p.run.no_room)->group("");
     run->add_flag("--trial", p.run.is_trial)->group("");
-    return run;
 }
 
-CLI::App* add_attach(CLI::App& app, Parsed& p) {
-    auto attach = app.add_subcommand("attach", "Take on a process that runs already, and move it to another node");
+void add_attach(CLI::App* attach, Parsed& p) {
+    auto& o = p.add<AttachOptions>();
     attach->footer(
         "It runs there until it ends or is brought home (migrate, detach). ^C brings it home and lets go of it.\n"
         "Without --to and --local-node: the node named by $OMXSUP_ON if that is set, else wherever the balancer likes.");
-    attach->add_option("PID", p.attach.pid, "Its number")->required()->check(is_pid);
-    auto to = attach->add_option("--to,--on", p.attach.job.node, "Node to run on: USER@HOST or ssh://HOST (by ssh), HOST[:PORT], unix:PATH")
+    attach->add_option("PID", o.pid, "Its number")->required()->check(is_pid);
+    auto to = attach->add_option("--to,--on", o.job.node, "Node to run on: USER@HOST or ssh://HOST (by ssh), HOST[:PORT], unix:PATH")
                   ->type_name("ADDR");
     attach->add_flag("--local-node", p.local_node, "Run on a node started on this machine for this job only")
         ->excludes(to);
-    add_name_option(*attach, p.attach.job.name);
-    attach->add_flag("--family", p.attach.family, "And all its descendants");
-    add_recover_option(*attach, p.attach.job.rules.steering.recover);
-    add_grace_option(*attach, p.attach.job.grace_s);
+    add_name_option(*attach, o.job.name);
+    attach->add_flag("--family", o.family, "And all its descendants");
+    add_recover_option(*attach, o.job.rules.steering.recover);
+    add_grace_option(*attach, o.job.grace_s);
     add_insecure_flag(*attach, p);
-    add_richer_cpus_flag(*attach, p.attach.job.allows_richer_cpus);
-    add_link_option(*attach, p.attach.job.link);
-    add_lanes_option(*attach, p.attach.job.lanes);
-    add_patience_option(*attach, p.attach.job.patience_s);
-    return attach;
+    add_richer_cpus_flag(*attach, o.job.allows_richer_cpus);
+    add_link_option(*attach, o.job.link);
+    add_lanes_option(*attach, o.job.lanes);
+    add_patience_option(*attach, o.job.patience_s);
 }
 
 // Less is more likely a forgotten unit than a wish.
@@ -249,59 +228,56 @@ void add_guest_limits(CLI::App& node, NodeOptions& o) {
         ->check(CLI::Range(0, 19).description(""))->type_name("N")->envname("OMXSUP_GUEST_NICE");
 }
 
-CLI::App* add_node(CLI::App& app, Parsed& p) {
-    auto node = app.add_subcommand("node", "Take in programs from other machines, and balance this one's jobs");
+void add_node(CLI::App* node, Parsed& p) {
+    auto& o = p.add<NodeOptions>();
     node->footer("The port is 7117 unless you name one. A node with --listen alone is in no cluster until another joins it.\n"
                  "$OMXSUP_DAEMON names its local socket, where one user runs several nodes on a machine.");
-    node->add_option("--listen", p.node.listen, "HOST[:PORT] or unix:PATH (default: all interfaces with a key or --insecure, else loopback)")
+    node->add_option("--listen", o.listen, "HOST[:PORT] or unix:PATH (default: all interfaces with a key or --insecure, else loopback)")
         ->type_name("ADDR");
-    node->add_option("--join", p.node.join, "Join the cluster that these nodes are in")
+    node->add_option("--join", o.join, "Join the cluster that these nodes are in")
         ->allow_extra_args(false)->type_name("HOST[:PORT],...");
-    node->add_option("--export", p.node.exports, "Offer this directory to `omxsup mount`")
+    node->add_option("--export", o.exports, "Offer this directory to `omxsup mount`")
         ->allow_extra_args(false)->type_name("NAME=PATH[:ro][:allow=USER@HOST,...]");
-    auto token = node->add_option("--token", p.node.token, "Be admitted by this line from `omxsup cluster token`")->type_name("TOKEN");
-    node->add_flag("--discover", p.node.discover, "Find the cluster on the local network by multicast");
-    node->add_option("--cpus", p.node.cpus, "Lend only these CPUs, as in 0-3,8")->type_name("LIST");
-    node->add_option("--name", p.node.name, "Name to show (default: the host's)")->check(is_node_name);
-    node->add_flag("--low-latency", p.node.low_latency, "Keep the CPUs out of deep sleep (needs /dev/cpu_dma_latency)");
-    auto system = node->add_flag("--system", p.node.system, "Be the system service that all users share (needs root)");
-    node->add_flag("--insecure", p.node.insecure, "Serve whoever connects, without encryption")->excludes(token)->excludes(system);
-    node->add_flag("--all-cpus", p.node.all_cpus, "Show guests real CPU numbers, even those that their home lacks");
-    node->add_option("--max-jobs", p.node.max_jobs, fmt::format("Refuse jobs beyond so many at once ({})", p.node.max_jobs))
+    auto token = node->add_option("--token", o.token, "Be admitted by this line from `omxsup cluster token`")->type_name("TOKEN");
+    node->add_flag("--discover", o.discover, "Find the cluster on the local network by multicast");
+    node->add_option("--cpus", o.cpus, "Lend only these CPUs, as in 0-3,8")->type_name("LIST");
+    node->add_option("--name", o.name, "Name to show (default: the host's)")->check(is_node_name);
+    node->add_flag("--low-latency", o.low_latency, "Keep the CPUs out of deep sleep (needs /dev/cpu_dma_latency)");
+    auto system = node->add_flag("--system", o.system, "Be the system service that all users share (needs root)");
+    node->add_flag("--insecure", o.insecure, "Serve whoever connects, without encryption")->excludes(token)->excludes(system);
+    node->add_flag("--all-cpus", o.all_cpus, "Show guests real CPU numbers, even those that their home lacks");
+    node->add_option("--max-jobs", o.max_jobs, fmt::format("Refuse jobs beyond so many at once ({})", o.max_jobs))
         ->check(CLI::Range(1, 1'000'000).description(""))->type_name("N");
-    node->add_option("--max-jobs-per-user", p.node.max_jobs_per_user, "The same for each user with a key (--system: half of that)")
+    node->add_option("--max-jobs-per-user", o.max_jobs_per_user, "The same for each user with a key (--system: half of that)")
         ->check(CLI::Range(1, 1'000'000).description(""))->type_name("N");
-    node->add_option("--metrics", p.node.metrics, "Serve Prometheus metrics at HOST:PORT")->type_name("ADDR");
-    node->add_flag("--log", p.node.writes_log, "Write the log that `omxsup cluster logs` shows");
-    node->add_option("--orphan-seconds", p.node.orphan_seconds, "Keep the guests of a silent home for so long (86400)")
+    node->add_option("--metrics", o.metrics, "Serve Prometheus metrics at HOST:PORT")->type_name("ADDR");
+    node->add_flag("--log", o.writes_log, "Write the log that `omxsup cluster logs` shows");
+    node->add_option("--orphan-seconds", o.orphan_seconds, "Keep the guests of a silent home for so long (86400)")
         ->check(CLI::Range(0, 30 * 86400).description(""))->type_name("SECONDS");
-    add_guest_limits(*node, p.node);
-    add_size_option(*node, "--cache-bytes", p.node.cache_bytes, "File contents kept for later guests");
-    add_size_option(*node, "--piece-bytes", p.node.piece_bytes, "Pieces of big files kept for other processes and nodes (default: a quarter of the memory)");
-    add_size_option(*node, "--lazy-above", p.node.lazy_above, "Mapped files bigger than that are fetched as they are touched");
-    add_size_option(*node, "--lazy-bytes", p.node.lazy_bytes, "Of those a job keeps so much here (default: until memory gets short)");
-    node->add_option("--without", p.node.without)->delimiter(',')->check(CLI::IsMember(kForegone))->group("");
+    add_guest_limits(*node, o);
+    add_size_option(*node, "--cache-bytes", o.cache_bytes, "File contents kept for later guests");
+    add_size_option(*node, "--piece-bytes", o.piece_bytes, "Pieces of big files kept for other processes and nodes (default: a quarter of the memory)");
+    add_size_option(*node, "--lazy-above", o.lazy_above, "Mapped files bigger than that are fetched as they are touched");
+    add_size_option(*node, "--lazy-bytes", o.lazy_bytes, "Of those a job keeps so much here (default: until memory gets short)");
+    node->add_option("--without", o.without)->delimiter(',')->check(CLI::IsMember(kForegone))->group("");
     node->add_option("--test-skew", p.skew)->delimiter(',')->expected(1, 2)->group("");      // likewise
-    node->add_flag("--ignore-cpu", p.node.ignore_cpu)->group("");      // tests only
-    node->add_option("--test-cpu", p.node.test_cpu)->group("");
-    add_link_option(*node, p.node.link);
-    add_lanes_option(*node, p.node.lanes);
-    add_patience_option(*node, p.node.patience_s);
-    return node;
+    node->add_flag("--ignore-cpu", o.ignore_cpu)->group("");      // tests only
+    node->add_option("--test-cpu", o.test_cpu)->group("");
+    add_link_option(*node, o.link);
+    add_lanes_option(*node, o.lanes);
+    add_patience_option(*node, o.patience_s);
 }
 
-CLI::App* add_doctor(CLI::App& app, Parsed& p) {
-    auto doctor = app.add_subcommand("doctor", "Try out what this kernel, and that node, offer");
-    doctor->add_option("NODE", p.doctor.node, "A node to try: USER@HOST or ssh://HOST (by ssh), HOST[:PORT], unix:PATH");
-    doctor->add_flag("--json", p.doctor.json, "Print JSON");
-    return doctor;
+void add_doctor(CLI::App* doctor, Parsed& p) {
+    auto& o = p.add<DoctorOptions>();
+    doctor->add_option("NODE", o.node, "A node to try: USER@HOST or ssh://HOST (by ssh), HOST[:PORT], unix:PATH");
+    doctor->add_flag("--json", o.json, "Print JSON");
 }
 
-CLI::App* add_syscalls(CLI::App& app, Parsed& p) {
-    auto syscalls = app.add_subcommand("syscalls", "Print where each system call runs");
-    auto json = syscalls->add_flag("--json", p.json, "Print JSON");
-    syscalls->add_flag("--markdown", p.markdown, "Print docs/reference/syscalls.md")->excludes(json);
-    return syscalls;
+void add_syscalls(CLI::App* syscalls, Parsed& p) {
+    auto& o = p.add<SyscallsOptions>();
+    auto json = syscalls->add_flag("--json", o.json, "Print JSON");
+    syscalls->add_flag("--markdown", o.markdown, "Print docs/reference/syscalls.md")->excludes(json);
 }
 
 void add_node_choice(CLI::App& app, NodeChoice& where, std::string_view verb) {
@@ -311,75 +287,68 @@ void add_node_choice(CLI::App& app, NodeChoice& where, std::string_view verb) {
     app.add_flag("--system", where.system, fmt::format("{} the system service that all users share", verb));
 }
 
-CLI::App* add_ps(CLI::App& app, Parsed& p) {
-    auto ps = app.add_subcommand("ps", "Show the processes of running jobs, and where each is");
-    ps->add_flag("--json", p.ps.json, "Print JSON");
-    ps->add_flag("-l,--long", p.ps.wide, "Add the user, state, job, command line and protection of each process");
-    auto guests = ps->add_flag("--guests")->description("Show who runs what on this machine's node instead");
-    add_node_choice(*ps, p.guests_on, "With --guests: show");
+void add_ps(CLI::App* ps, Parsed& p) {
+    auto& o = p.add<PsOptions>();
+    ps->add_flag("--json", o.json, "Print JSON");
+    ps->add_flag("-l,--long", o.wide, "Add the user, state, job, command line and protection of each process");
+    auto guests = ps->add_flag("--guests", o.lists_guests, "Show who runs what on this machine's node instead");
+    add_node_choice(*ps, o.where, "With --guests: show");
     for (auto name : {"--node", "--all", "--system"}) ps->get_option(name)->needs(guests);
-    return ps;
 }
 
-CLI::App* add_jobs(CLI::App& app, Parsed& p) {
-    auto jobs = app.add_subcommand("jobs", "List your jobs, or show the summary of one");
-    auto job = jobs->add_option("JOB", p.jobs.job, "Its id, its name, or the pid of `omxsup run`")
+void add_jobs(CLI::App* jobs, Parsed& p) {
+    auto& o = p.add<JobsOptions>();
+    auto job = jobs->add_option("JOB", o.job, "Its id, its name, or the pid of `omxsup run`")
                    ->check([](const std::string& word) { return word.empty() ? "it is empty" : ""; });
-    jobs->add_flag("-a,--all", p.jobs.all, "Also list the jobs that have ended")->excludes(job);
-    jobs->add_flag("--json", p.jobs.json, "Print JSON");
-    return jobs;
+    jobs->add_flag("-a,--all", o.all, "Also list the jobs that have ended")->excludes(job);
+    jobs->add_flag("--json", o.json, "Print JSON");
 }
 
-CLI::App* add_save(CLI::App& app, Parsed& p) {
-    auto save = app.add_subcommand("save", "Write a job to a file, from which `omxsup restore` continues it");
-    save->add_option("JOB", p.save.job, "Its id, its name, or the pid of its first process")->required();
-    save->add_option("FILE", p.save.file, "An earlier save there is replaced, or renamed if another job may still need it")->required();
-    save->add_flag("--exit", p.save.ends_job, "End the job when the file is on the disk");
-    add_secrets_flag(*save, p.save.includes_secrets);
-    return save;
+void add_save(CLI::App* save, Parsed& p) {
+    auto& o = p.add<SaveOptions>();
+    save->add_option("JOB", o.job, "Its id, its name, or the pid of its first process")->required();
+    save->add_option("FILE", o.file, "An earlier save there is replaced, or renamed if another job may still need it")->required();
+    save->add_flag("--exit", o.ends_job, "End the job when the file is on the disk");
+    add_secrets_flag(*save, o.includes_secrets);
 }
 
-CLI::App* add_restore(CLI::App& app, Parsed& p) {
-    auto restore = app.add_subcommand("restore", "Continue a saved job, and end with its status");
+void add_restore(CLI::App* restore, Parsed& p) {
+    auto& o = p.add<RestoreOptions>();
     restore->footer("Whatever the job did after the save happens again.\n"
                     "It is placed as by `omxsup run`. A job that had --save-to goes on saving itself, to FILE.");
-    restore->add_option("FILE", p.restore.file, "What `omxsup save` or `run --save-to` has written")->required();
-    restore->add_flag("--truncate-outputs", p.restore.truncates_outputs, "Cut what the job has added to its outputs since the save, and keep that beside FILE");
-    restore->add_option("--accept", p.restore.accepted, "Go on with this file as it is now, although it has changed; may be repeated")
+    restore->add_option("FILE", o.file, "What `omxsup save` or `run --save-to` has written")->required();
+    restore->add_flag("--truncate-outputs", o.truncates_outputs, "Cut what the job has added to its outputs since the save, and keep that beside FILE");
+    restore->add_option("--accept", o.accepted, "Go on with this file as it is now, although it has changed; may be repeated")
         ->type_name("PATH")->allow_extra_args(false);
-    auto info = restore->add_flag("--info", p.restore.is_info, "Only check the file and describe it");
-    restore->add_flag("--json", p.restore.json, "With --info, print JSON")->needs(info);
+    auto info = restore->add_flag("--info", o.is_info, "Only check the file and describe it");
+    restore->add_flag("--json", o.json, "With --info, print JSON")->needs(info);
     add_name_option(*restore, p.run.name);
     add_place_options(*restore, p);
     add_recover_option(*restore, p.run.rules.steering.recover);
     auto [save_to, save_every] = add_save_options(*restore, p.run.saves);
-    restore->add_flag("--no-save", p.restore.stops_saving, "Do not go on saving")->excludes(save_to, save_every);
+    restore->add_flag("--no-save", o.stops_saving, "Do not go on saving")->excludes(save_to, save_every);
     add_grace_option(*restore, p.run.grace_s);
     add_richer_cpus_flag(*restore, p.run.allows_richer_cpus);
     add_insecure_flag(*restore, p);
-    return restore;
 }
 
-CLI::App* add_cancel(CLI::App& app, Parsed& p) {
-    auto cancel = app.add_subcommand("cancel", "End all processes of a job, by SIGTERM and then SIGKILL");
-    cancel->add_option("JOB", p.cancel.jobs, "Its id, its name, or the pid of `omxsup run`")->required();
-    cancel->add_option("--kill-after", p.cancel.kill_after_s, "Send SIGKILL so long after SIGTERM (10); 0: at once")
+void add_cancel(CLI::App* cancel, Parsed& p) {
+    auto& o = p.add<CancelOptions>();
+    cancel->add_option("JOB", o.jobs, "Its id, its name, or the pid of `omxsup run`")->required();
+    cancel->add_option("--kill-after", o.kill_after_s, "Send SIGKILL so long after SIGTERM (10); 0: at once")
         ->check(CLI::Range(0, 86400))->type_name("SECONDS");
-    return cancel;
 }
 
-CLI::App* add_nodes(CLI::App& app, Parsed& p) {
-    auto nodes = app.add_subcommand("nodes", "Show the nodes of the cluster, and their load");
-    auto json = nodes->add_flag("--json", p.cluster.json, "Print JSON");
-    nodes->add_flag("--cpus", p.cluster.cpus, "Print only the number of usable CPUs, as for make -j")->excludes(json);
-    add_richer_cpus_flag(*nodes, p.cluster.allows_richer_cpus);
-    return nodes;
+void add_nodes(CLI::App* nodes, Parsed& p) {
+    auto& o = p.add<NodesOptions>();
+    auto json = nodes->add_flag("--json", o.json, "Print JSON");
+    nodes->add_flag("--cpus", o.cpus, "Print only the number of usable CPUs, as for make -j")->excludes(json);
+    add_richer_cpus_flag(*nodes, o.allows_richer_cpus);
 }
 
-CLI::App* add_cluster(CLI::App& app, Parsed& p) {
+void add_cluster(CLI::App* cluster, Parsed& p) {
+    auto& o = p.add<ClusterOptions>();
     using Action = ClusterOptions::Action;
-    auto& o = p.members;
-    auto cluster = app.add_subcommand("cluster", "Make a cluster with keys, and add, stop or remove its machines");
     cluster->require_subcommand(0, 1);
     auto action = [&](const char* name, Action chosen, const char* what) {
         auto made = cluster->add_subcommand(name, what)->callback([&o, chosen] { o.action = chosen; });
@@ -419,76 +388,64 @@ CLI::App* add_cluster(CLI::App& app, Parsed& p) {
     for (auto stops : {stop, destroy})
         stops->add_flag("--end-guests", o.end_guests, "End guests that cannot leave, such as those of a sleeping home");
     cluster->footer("A MEMBER can also be given by the ssh alias with which it was added.");
-    return cluster;
 }
 
-CLI::App* add_why(CLI::App& app, Parsed& p) {
-    auto why = app.add_subcommand("why", "Explain why a process is where it is");
-    why->add_option("PID", p.why.pid, "Its number, here")->required()->check(is_pid);
-    why->add_flag("--json", p.why.json, "Print JSON");
-    return why;
+void add_why(CLI::App* why, Parsed& p) {
+    auto& o = p.add<WhyOptions>();
+    why->add_option("PID", o.pid, "Its number, here")->required()->check(is_pid);
+    why->add_flag("--json", o.json, "Print JSON");
 }
 
-CLI::App* add_migrate(CLI::App& app, Parsed& p) {
-    auto migrate = app.add_subcommand("migrate", "Move a process home or to a node, or hand it to the balancer");
-    migrate->add_option("PID", p.move.pid, "Its number, here")->required()->check(is_pid);
-    auto place = migrate->add_option("PLACE", p.move.to, "home, balance, a node's name or address, or USER@HOST (by ssh)");
-    migrate->add_option("--to,--on", p.move.to, "Another way to give PLACE")->type_name("PLACE")->excludes(place);
+void add_migrate(CLI::App* migrate, Parsed& p) {
+    auto& o = p.add<MoveOptions>();
+    migrate->add_option("PID", o.pid, "Its number, here")->required()->check(is_pid);
+    auto place = migrate->add_option("PLACE", o.to, "home, balance, a node's name or address, or USER@HOST (by ssh)");
+    migrate->add_option("--to,--on", o.to, "Another way to give PLACE")->type_name("PLACE")->excludes(place);
     add_insecure_flag(*migrate, p);
-    add_richer_cpus_flag(*migrate, p.move.allows_richer_cpus);
-    return migrate;
+    add_richer_cpus_flag(*migrate, o.allows_richer_cpus);
 }
 
-CLI::App* add_detach(CLI::App& app, Parsed& p) {
-    auto detach = app.add_subcommand("detach", "Bring a process of a job home and let go of it");
-    detach->add_option("PID", p.move.pid, "Its number, here")->required()->check(is_pid);
-    return detach;
+void add_detach(CLI::App* detach, Parsed& p) {
+    auto& o = p.add<MoveOptions>();
+    detach->add_option("PID", o.pid, "Its number, here")->required()->check(is_pid);
+    o.detach = true;
 }
 
-CLI::App* add_checkpoint(CLI::App& app, Parsed& p) {
-    auto checkpoint = app.add_subcommand("checkpoint", "Take a checkpoint of a process now, from which it can survive its node");
-    checkpoint->add_option("PID", p.checkpoint.pid, "Its number, here")->required()->check(is_pid);
-    checkpoint->add_flag("--json", p.checkpoint.json, "For programs");
-    return checkpoint;
+void add_checkpoint(CLI::App* checkpoint, Parsed& p) {
+    auto& o = p.add<CheckpointOptions>();
+    checkpoint->add_option("PID", o.pid, "Its number, here")->required()->check(is_pid);
+    checkpoint->add_flag("--json", o.json, "For programs");
 }
 
-CLI::App* add_lock(CLI::App& app, Parsed& p) {
-    auto lock = app.add_subcommand("lock", "Keep a process, and those that it starts, from moving by themselves");
-    lock->add_option("PID", p.move.pid, "Its number, here")->required()->check(is_pid);
-    return lock;
+void add_lock(CLI::App* lock, Parsed& p) {
+    auto& o = p.add<LockOptions>();
+    lock->add_option("PID", o.pid, "Its number, here")->required()->check(is_pid);
+    o.verb = lock->get_name();
 }
 
-CLI::App* add_unlock(CLI::App& app, Parsed& p) {
-    auto unlock = app.add_subcommand("unlock", "Let a locked process move again");
-    unlock->add_option("PID", p.move.pid, "Its number, here")->required()->check(is_pid);
-    return unlock;
+void add_top(CLI::App* top, Parsed& p) {
+    auto& o = p.add<TopOptions>();
+    top->add_flag("--once", o.once, "Print one view as text");
+    auto json = top->add_flag("--json", o.json, "Print one view as JSON");
+    top->add_option("--sort", o.sort, "Sort the processes")->check(CLI::IsMember({"pid", "cpu", "memory", "time", "place"}))->excludes(json);
+    top->add_option("--filter", o.filter, "Show only processes with this in their command line, user or place")->type_name("TEXT")->excludes(json);
 }
 
-CLI::App* add_top(CLI::App& app, Parsed& p) {
-    auto top = app.add_subcommand("top", "Watch and steer the cluster and your processes; ? shows the keys");
-    top->add_flag("--once", p.top.once, "Print one view as text");
-    auto json = top->add_flag("--json", p.top.json, "Print one view as JSON");
-    top->add_option("--sort", p.top.sort, "Sort the processes")->check(CLI::IsMember({"pid", "cpu", "memory", "time", "place"}))->excludes(json);
-    top->add_option("--filter", p.top.filter, "Show only processes with this in their command line, user or place")->type_name("TEXT")->excludes(json);
-    return top;
+void add_mount(CLI::App* mount, Parsed& p) {
+    auto& o = p.add<MountOptions>();
+    mount->add_option("DIRECTORY", o.directory, "An empty directory, which is made if it is missing")->required();
+    auto stays = mount->add_flag("-f,--foreground", o.foreground, "Stay in the foreground, and say why a node can't be reached");
+    mount->add_flag("-u,--unmount", o.unmount, "End the mount")->excludes(stays);
 }
 
-CLI::App* add_mount(CLI::App& app, Parsed& p) {
-    auto mount = app.add_subcommand("mount", "Show what all nodes export as DIRECTORY/NODE/EXPORT");
-    mount->add_option("DIRECTORY", p.mount.directory, "An empty directory, which is made if it is missing")->required();
-    auto stays = mount->add_flag("-f,--foreground", p.mount.foreground, "Stay in the foreground, and say why a node can't be reached");
-    mount->add_flag("-u,--unmount", p.mount.unmount, "End the mount")->excludes(stays);
-    return mount;
+void add_events(CLI::App* events, Parsed& p) {
+    auto& o = p.add<EventsOptions>();
+    events->add_flag("-f,--follow", o.follow, "Go on showing them as they happen");
+    events->add_flag("--json", o.json, "Print a line of JSON for each");
 }
 
-CLI::App* add_events(CLI::App& app, Parsed& p) {
-    auto events = app.add_subcommand("events", "Show the latest moves of your processes, and their reasons");
-    events->add_flag("-f,--follow", p.events.follow, "Go on showing them as they happen");
-    events->add_flag("--json", p.events.json, "Print a line of JSON for each");
-    return events;
-}
-
-CLI::App* add_ctl(CLI::App& app, Parsed& p) {
+void add_ctl(CLI::App* ctl, Parsed& p) {
+    auto& o = p.add<CtlOptions>();
     constexpr std::pair<const char*, const char*> kVerbs[] = {
         {"status", "Show the switches, and whether guests may come"}, {"block", "Let no guest arrive"}, {"noblock", "Undo block and expel"},
         {"expel", "Block, send all guests away, and wait for that"}, {"bring", "Set lstay, bring this machine's processes home, and wait for that"},
@@ -496,22 +453,21 @@ CLI::App* add_ctl(CLI::App& app, Parsed& p) {
         {"lstay", "The same for this machine's own processes only"}, {"nolstay", "Undo lstay and bring"},
         {"quiet", "Tell other nodes no load, so that their balancers send nothing"}, {"noquiet", "Undo quiet"},
         {"reload", "Read the policy files again"}};
-    auto ctl = app.add_subcommand("ctl", "Steer this machine's node, or other members'")->require_subcommand(0, 1);
-    ctl->add_flag("--json", p.ctl.json, "Print the status as JSON");
-    add_node_choice(*ctl, p.ctl.where, "Steer");
+    ctl->require_subcommand(0, 1);
+    ctl->add_flag("--json", o.json, "Print the status as JSON");
+    add_node_choice(*ctl, o.where, "Steer");
     for (auto [verb, what] : kVerbs) ctl->add_subcommand(verb, what)->fallthrough();
-    return ctl;
 }
 
-CLI::App* add_policy(CLI::App& app, Parsed& p) {
-    auto policy = app.add_subcommand("policy", "Check and show the policy files")->require_subcommand(0, 1);
-    policy->add_subcommand("check", "Check the files in force, or FILE")->add_option("FILE", p.policy.subject, "Any policy file");
+void add_policy(CLI::App* policy, Parsed& p) {
+    auto& o = p.add<PolicyOptions>();
+    policy->require_subcommand(0, 1);
+    policy->add_subcommand("check", "Check the files in force, or FILE")->add_option("FILE", o.subject, "Any policy file");
     auto show = policy->add_subcommand("show", "Show the settings in force, and where each is from");
     auto explain = policy->add_subcommand("explain", "Show the rules that apply to COMMAND")->prefix_command();
-    explain->add_option("COMMAND", p.policy.subject, "A program, as you would run it")->required();
-    for (auto prints : {show, explain}) prints->add_flag("--json", p.policy.json, "Print JSON");
+    explain->add_option("COMMAND", o.subject, "A program, as you would run it")->required();
+    for (auto prints : {show, explain}) prints->add_flag("--json", o.json, "Print JSON");
     policy->add_subcommand("keys", "List all keys");
-    return policy;
 }
 
 // Where COMMAND begins in `run`'s words: behind "--" or at the first word that is no option. CLI11 has prefix_command
@@ -594,12 +550,13 @@ std::string finish_run(const CLI::App& run, Parsed& p) {
     if (run.count("--stats") != 0) p.run.stats = p.stats;
     if (run.count("--trace") != 0) p.run.trace = p.trace;
     p.run.logs_stays = p.run.prints_summary || p.run.timeline;
+    p.add<RunOptions>() = p.run;
     return p.run.command.empty() ? "run: a COMMAND is missing" : "";
 }
 
-std::string finish_attach(Parsed& p) {
+std::string finish_attach(const CLI::App&, Parsed& p) {
     using Where = RunOptions::Where;
-    auto& job = p.attach.job;
+    auto& [pid, family, job] = p.chosen<AttachOptions>();
     const char* on = std::getenv("OMXSUP_ON");
     bool is_default = job.node.empty() && !p.local_node && on;
     auto nodes = split_list(is_default ? on : job.node);
@@ -607,26 +564,94 @@ std::string finish_attach(Parsed& p) {
     if (nodes.size() == 1 || (is_default && !nodes.empty())) job.node = nodes.front();
     job.node = address_of_place(job.node);
     job.where = p.local_node ? Where::local_node : job.node.empty() ? Where::home : Where::on;
-    job.command = {"attach", std::to_string(p.attach.pid)};
+    job.command = {"attach", std::to_string(pid)};
     return "";
+}
+
+std::string finish_restore(const CLI::App& restore, Parsed& p) {
+    auto mistake = finish_place(restore, p);
+    p.chosen<RestoreOptions>().job = p.run;
+    return mistake;
+}
+
+std::string finish_node(const CLI::App& node, Parsed& p) {
+    auto& o = p.chosen<NodeOptions>();
+    std::ranges::copy(p.skew, o.test_skew);
+    for (auto limit : {&o.max_memory, &o.job_memory}) *limit = std::min<uint64_t>(*limit, INT64_MAX);
+    if (node.count("--listen") != 0 && o.listen.empty()) return "node: --listen needs an address";
+    o.listen = with_default_port(o.listen);
+    o.join = items_of(o.join);
+    for (auto& seed : o.join) seed = with_default_port(seed);
+    for (auto option : node.get_options()) {
+        if (option->count()) o.given.insert(option->get_single_name());
+        for (auto& value : option->results()) o.words.push_back(fmt::format("--{}={}", option->get_single_name(), value));
+    }
+    return "";
+}
+
+template <class Options>
+std::string finish_verb(const CLI::App& command, Parsed& p) {
+    for (auto verb : command.get_subcommands()) p.chosen<Options>().verb = verb->get_name();
+    return "";
+}
+
+std::string finish_cluster(const CLI::App& cluster, Parsed& p) {
+    if (auto& o = p.chosen<ClusterOptions>(); o.action == ClusterOptions::Action::add) o.machines = items_of(o.machines);
+    if (!cluster.get_subcommands().empty()) return "";
+    return "cluster: say init, add, upgrade, start, stop, logs, token, list, remove, leave or destroy";
+}
+
+std::string finish_doctor(const CLI::App&, Parsed& p) {
+    auto& node = p.chosen<DoctorOptions>().node;
+    node = address_of_place(node);
+    return "";
+}
+
+std::string finish_migrate(const CLI::App& migrate, Parsed&) {
+    return migrate.count("PLACE") + migrate.count("--to") == 0 ? "migrate: a PLACE is missing: home, balance or a node" : "";
 }
 
 constexpr char kJobs[] = "Start and end jobs", kWatch[] = "See what runs where", kSteer[] = "Steer a process",
                kCluster[] = "Set up and run a cluster", kCheck[] = "Check and look up";
 
-struct {
-    std::string_view name;
-    CLI::App* (*add)(CLI::App&, Parsed&);
-    const char* group;
-} constexpr kCommands[] = {
-    {"run", add_run, kJobs},          {"attach", add_attach, kJobs},      {"jobs", add_jobs, kJobs},
-    {"cancel", add_cancel, kJobs},    {"save", add_save, kJobs},          {"restore", add_restore, kJobs},
-    {"top", add_top, kWatch},           {"ps", add_ps, kWatch},
-    {"nodes", add_nodes, kWatch},     {"why", add_why, kWatch},           {"events", add_events, kWatch},
-    {"migrate", add_migrate, kSteer}, {"lock", add_lock, kSteer},         {"unlock", add_unlock, kSteer},
-    {"checkpoint", add_checkpoint, kSteer}, {"detach", add_detach, kSteer}, {"cluster", add_cluster, kCluster},
-    {"node", add_node, kCluster},     {"ctl", add_ctl, kCluster},         {"mount", add_mount, kCluster},
-    {"doctor", add_doctor, kCheck},   {"policy", add_policy, kCheck},     {"syscalls", add_syscalls, kCheck}};
+struct Subcommand {
+    const char *name, *group, *description;
+    void (*add_options)(CLI::App*, Parsed&);
+    // Completes the options after the parse, and returns what is wrong with them.
+    std::string (*finish)(const CLI::App&, Parsed&) = nullptr;
+
+    // The group comes last, or the command's own subcommands would inherit it.
+    void add_to(CLI::App& app, Parsed& p) const {
+        auto command = app.add_subcommand(name, description);
+        add_options(command, p);
+        command->group(group);
+    }
+};
+constexpr Subcommand kCommands[] = {
+    {"run", kJobs, "Run COMMAND in the cluster, or where you say", add_run, finish_run},
+    {"attach", kJobs, "Take on a process that runs already, and move it to another node", add_attach, finish_attach},
+    {"jobs", kJobs, "List your jobs, or show the summary of one", add_jobs},
+    {"cancel", kJobs, "End all processes of a job, by SIGTERM and then SIGKILL", add_cancel},
+    {"save", kJobs, "Write a job to a file, from which `omxsup restore` continues it", add_save},
+    {"restore", kJobs, "Continue a saved job, and end with its status", add_restore, finish_restore},
+    {"top", kWatch, "Watch and steer the cluster and your processes; ? shows the keys", add_top},
+    {"ps", kWatch, "Show the processes of running jobs, and where each is", add_ps},
+    {"nodes", kWatch, "Show the nodes of the cluster, and their load", add_nodes},
+    {"why", kWatch, "Explain why a process is where it is", add_why},
+    {"events", kWatch, "Show the latest moves of your processes, and their reasons", add_events},
+    {"migrate", kSteer, "Move a process home or to a node, or hand it to the balancer", add_migrate, finish_migrate},
+    {"lock", kSteer, "Keep a process, and those that it starts, from moving by themselves", add_lock},
+    {"unlock", kSteer, "Let a locked process move again", add_lock},
+    {"checkpoint", kSteer, "Take a checkpoint of a process now, from which it can survive its node", add_checkpoint},
+    {"detach", kSteer, "Bring a process of a job home and let go of it", add_detach},
+    {"cluster", kCluster, "Make a cluster with keys, and add, stop or remove its machines", add_cluster, finish_cluster},
+    {"node", kCluster, "Take in programs from other machines, and balance this one's jobs", add_node, finish_node},
+    {"ctl", kCluster, "Steer this machine's node, or other members'", add_ctl, finish_verb<CtlOptions>},
+    {"mount", kCluster, "Show what all nodes export as DIRECTORY/NODE/EXPORT", add_mount},
+    {"doctor", kCheck, "Try out what this kernel, and that node, offer", add_doctor, finish_doctor},
+    {"policy", kCheck, "Check and show the policy files", add_policy, finish_verb<PolicyOptions>},
+    {"syscalls", kCheck, "Print where each system call runs", add_syscalls},
+};
 
 constexpr char kIntroduction[] = R"(omxsup: run programs on several Linux machines as if they were one
 
@@ -642,66 +667,6 @@ std::unexpected<Finished> wrong(std::string what, std::string_view command = {})
     for (char& c : what) c = c == '\n' ? ' ' : c;      // one line, whatever CLI11 has to say
     print_to_stderr("omxsup: {} (see omxsup {}{}--help)\n", printable(what), command, command.empty() ? "" : " ");
     return std::unexpected(Finished{kExitOurFailure});
-}
-
-std::expected<Invocation, Finished> finish(const CLI::App& chosen, Parsed& p) {
-    auto& name = chosen.get_name();
-    if (name == "run") {
-        if (auto mistake = finish_run(chosen, p); !mistake.empty()) return wrong(mistake, name);
-        return std::move(p.run);
-    }
-    if (name == "attach") {
-        if (auto mistake = finish_attach(p); !mistake.empty()) return wrong(mistake, name);
-        return std::move(p.attach);
-    }
-    if (name == "node") {
-        std::ranges::copy(p.skew, p.node.test_skew);
-        for (auto limit : {&p.node.max_memory, &p.node.job_memory}) *limit = std::min<uint64_t>(*limit, INT64_MAX);
-        if (chosen.count("--listen") != 0 && p.node.listen.empty()) return wrong("node: --listen needs an address", name);
-        p.node.listen = with_default_port(p.node.listen);
-        p.node.join = items_of(p.node.join);
-        for (auto& seed : p.node.join) seed = with_default_port(seed);
-        for (auto option : chosen.get_options()) {
-            if (option->count()) p.node.given.insert(option->get_single_name());
-            for (auto& value : option->results())
-                p.node.words.push_back(fmt::format("--{}={}", option->get_single_name(), value));
-        }
-        return std::move(p.node);
-    }
-    if (name == "nodes") return p.cluster;
-    if (name == "jobs") return std::move(p.jobs);
-    if (name == "save") return std::move(p.save);
-    if (name == "restore") {
-        if (auto mistake = finish_place(chosen, p); !mistake.empty()) return wrong(mistake, name);
-        p.restore.job = std::move(p.run);
-        return std::move(p.restore);
-    }
-    if (name == "cancel") return std::move(p.cancel);
-    if (name == "top") return p.top;
-    if (name == "mount") return p.mount;
-    if (name == "events") return p.events;
-    if (name == "checkpoint") return p.checkpoint;
-    if (name == "lock" || name == "unlock") return LockOptions{p.move.pid, name};
-    for (auto verb : chosen.get_subcommands()) p.ctl.verb = p.policy.verb = verb->get_name();
-    if (name == "ctl") return std::move(p.ctl);
-    if (name == "policy") return std::move(p.policy);
-    if (name == "why") return p.why;
-    if (name == "cluster") {
-        if (chosen.get_subcommands().empty()) return wrong("cluster: say init, add, upgrade, start, stop, logs, token, list, remove, leave or destroy", name);
-        if (p.members.action == ClusterOptions::Action::add) p.members.machines = items_of(p.members.machines);
-        return std::move(p.members);
-    }
-    p.doctor.node = address_of_place(p.doctor.node);
-    if (name == "doctor") return std::move(p.doctor);
-    if (name == "ps" && chosen.count("--guests") != 0) return GuestsOptions{p.ps.json, p.guests_on};
-    if (name == "ps") return p.ps;
-    if (name == "migrate" && chosen.count("PLACE") + chosen.count("--to") == 0)
-        return wrong("migrate: a PLACE is missing: home, balance or a node", name);
-    p.move.detach = name == "detach";
-    if (name == "migrate" || p.move.detach) return std::move(p.move);
-    using Format = SyscallsOptions::Format;
-    p.syscalls.format = p.json ? Format::json : p.markdown ? Format::markdown : Format::text;
-    return p.syscalls;
 }
 
 bool is_command(std::string_view word) {
@@ -748,7 +713,7 @@ std::vector<const char*> words_of(int argc, char** argv) {
 std::vector<std::string> words_that_may_follow(std::span<char*> typed) {
     CLI::App app;
     Parsed p;
-    for (auto& command : kCommands) command.add(app, p);
+    for (auto& command : kCommands) command.add_to(app, p);
     const CLI::App* at = &app;
     const CLI::Option* wants_value = nullptr;
     size_t operands = 0;
@@ -791,7 +756,7 @@ std::expected<CommandLine, Finished> parse_command_line(int argc, char** argv) {
     Parsed p;
     // To describe every command is a good part of what a short one takes.
     for (auto& command : kCommands)
-        if (!one || command.name == first) command.add(app, p)->group(command.group);
+        if (!one || command.name == first) command.add_to(app, p);
     if (!one) app.footer("`omxsup help COMMAND` lists the options of a command.");
     int ours = static_cast<int>(words.size());
     if (first == "run") {
@@ -808,9 +773,10 @@ std::expected<CommandLine, Finished> parse_command_line(int argc, char** argv) {
         auto unknown = one ? unknown_option(*app.get_subcommand(std::string(first))) : "";
         return wrong(unknown.empty() ? mistake.what() : unknown, one ? first : "");
     }
-    auto invocation = finish(*app.get_subcommands().at(0), p);
-    if (!invocation) return std::unexpected(invocation.error());
-    return CommandLine{std::move(*invocation), p.insecure};
+    if (!one) return wrong(unknown_command(first));
+    auto finish = std::ranges::find(kCommands, first, &Subcommand::name)->finish;
+    if (auto mistake = finish ? finish(*app.get_subcommands().at(0), p) : ""; !mistake.empty()) return wrong(mistake, first);
+    return CommandLine{std::move(p.invocations.back()), p.insecure};
 }
 
 }  // namespace omx

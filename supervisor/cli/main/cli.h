@@ -2,31 +2,25 @@
 #pragma once
 #include "supervisor/cli/cluster/cluster_command.h"
 #include "remote/daemon/main/node.h"
-#include "supervisor/cli/status/ps.h"
 #include "supervisor/cli/run/attach.h"
-#include "supervisor/cli/status/commands.h"
-#include "supervisor/cli/doctor/doctor.h"
 #include "supervisor/cli/run/migrate.h"
 #include "supervisor/cli/run/run.h"
 #include "supervisor/cli/mount/mount_command.h"
 #include "supervisor/cli/saving/restore_command.h"
-#include "supervisor/cli/saving/save_command.h"
-#include "supervisor/cli/jobs/job_commands.h"
-#include "supervisor/cli/run/tools.h"
+#include "supervisor/cli/run/commands.h"
 #include <expected>
 #include <variant>
 
 namespace omx {
 
 struct SyscallsOptions {
-    enum class Format { text, json, markdown };
-    Format format = Format::text;
+    bool json = false, markdown = false;
 };
 
 using Invocation =
     std::variant<RunOptions, NodeOptions, DoctorOptions, SyscallsOptions, PsOptions, MoveOptions, AttachOptions,
                  NodesOptions, WhyOptions, ClusterOptions, PolicyOptions, TopOptions, CtlOptions, LockOptions, EventsOptions,
-                 MountOptions, CheckpointOptions, JobsOptions, CancelOptions, GuestsOptions, SaveOptions, RestoreOptions>;
+                 MountOptions, CheckpointOptions, JobsOptions, CancelOptions,  SaveOptions, RestoreOptions>;
 
 struct CommandLine {
     Invocation invocation;

@@ -6,7 +6,7 @@
 #include "protocol/security/key_store.h"
 #include "remote/daemon/cluster/client_rights.h"
 #include "supervisor/cli/jobs/running_jobs.h"
-#include "supervisor/cli/run/tools.h"
+#include "supervisor/cli/run/commands.h"
 #include "supervisor/job/history/job_history.h"
 
 namespace omx {
@@ -15,9 +15,8 @@ namespace {
 std::set<std::string> words_for_jobs(bool with_ended) {
     constexpr size_t kLatestEnded = 20;
     std::set<std::string> words;
-    if (auto loop = Loop::make(LoopKind::epoll))
-        for (const auto& job : running_jobs(**loop, JobRequest::identify))
-            words.insert({job.identity.id, job.uid == geteuid() ? job.identity.label() : job.identity.id});
+    for (const auto& job : running_jobs(JobRequest::identify))
+        words.insert({job.identity.id, job.uid == geteuid() ? job.identity.label() : job.identity.id});
     auto history = JobHistory::of_user();
     auto ended = with_ended && history ? history->read().jobs : std::vector<JobRecord>();
     for (const auto& job : std::span(ended).last(std::min(ended.size(), kLatestEnded)))

@@ -9,6 +9,7 @@
 #include "protocol/cluster/system_service.h"
 #include "remote/daemon/admin/log_file.h"
 #include "remote/daemon/admin/node_config.h"
+#include "remote/daemon/helpers/own_limits.h"
 #include "remote/daemon/main/start_conditions.h"
 #include "supervisor/base/options/version.h"
 #include "supervisor/base/os/output.h"
@@ -24,7 +25,7 @@ std::string option_in(const std::string& word) {
 }
 
 Status enter_system_service(const NodeOptions& o) {
-    auto keys = open_system_keys(o.token ? IfAbsent::create : IfAbsent::fail);
+    auto keys = open_keys(ServiceKind::system, o.token ? IfAbsent::create : IfAbsent::fail);
     if (!keys) return std::unexpected(keys.error());
     if (o.writes_log && mkdir(kSystemLogDirectory, 0755) == 0)
         std::ignore = chown(kSystemLogDirectory, system_account().value_or(0), -1);
@@ -59,48 +60,44 @@ std::vector<std::string> worth_storing(std::vector<std::string> words) {
     return words;
 }
 
+}  // namespace
+
 Status check_node(const NodeOptions& given) {
     // Root reads other policy files than the service's account does.
     if (given.system) OMX_TRY(enter_system_service(given));
-    auto o = with_policy(given, load_policy().policy);
-    if (o && o->system && !given.system) OMX_TRY(enter_system_service(*o));
+    auto o = OMX_VALUE(with_policy(given, load_policy().policy));
+    if (o.system && !given.system) OMX_TRY(enter_system_service(o));
     auto store = KeyStore::of_user();
-    if (o) o = with_stored_options(given, store);
-    if (o) o = with_policy(*o, load_policy().policy);
-    if (!o) return std::unexpected(o.error());
-    bool has_key = !o->insecure && store.is_member();
+    o = OMX_VALUE(with_stored_options(given, store));
+    o = OMX_VALUE(with_policy(o, load_policy().policy));
+    bool has_key = !o.insecure && store.is_member();
     if (has_key) OMX_TRY(store.identity());
-    OMX_TRY(permitted_address(*o, has_key));
-    if (auto unusable = unusable_settings(*o); !unusable.empty()) return std::unexpected(unusable.front().error);
+    OMX_TRY(permitted_address(o, has_key));
+    if (auto unusable = unusable_settings(o); !unusable.empty()) return std::unexpected(unusable.front().error);
     auto present_node = daemon_pid(own_daemon_socket_name());
-    return present_node ? check_ports(*o, *present_node) : Status();
+    return present_node ? check_ports(o, *present_node) : Status();
 }
 
-}  // namespace
-
-int check_node_main(const NodeOptions& given) {
-    auto fine = check_node(given);
-    return fine ? 0 : exit_status_after(fine.error());
+static Result<int> join_and_run_node(const NodeOptions& given, const NodeOptions& o) {
+    auto store = KeyStore::of_user();
+    if (o.token) OMX_TRY(join_with_token(store, o.join, *o.token, o.name, worth_storing(given.words)));
+    auto options = OMX_VALUE(with_stored_options(given, store));
+    std::string_view version = version_line();
+    options.version = version.substr(version.find(' ') + 1);
+    return node_main(options);
 }
 
-int join_and_run_node(const NodeOptions& given) {
+Result<int> run_command(const NodeOptions& given) {
+    raise_own_limits();
     auto o = with_policy(given, load_policy().policy);
-    if (auto entered = (o ? o->system : given.system) ? enter_system_service(o.value_or(given)) : Status(); !entered)
-        return exit_status_after(entered.error());
+    if (o.value_or(given).system) OMX_TRY(enter_system_service(o.value_or(given)));
     LogWriter log;
     if (o.value_or(given).writes_log) {
         if (auto started = log.start(node_log_path(is_system_service())); !started)
             print_to_stderr("omxsup node: {}\n", started.error().what);
     }
-    if (!o) return exit_status_after(o.error());
-    auto store = KeyStore::of_user();
-    const auto& token = o->token;
-    auto joined = token ? join_with_token(store, o->join, *token, o->name, worth_storing(given.words)) : Status();
-    auto options = joined ? with_stored_options(given, store) : std::unexpected(joined.error());
-    if (!options) return exit_status_after(options.error());
-    std::string_view version = version_line();
-    options->version = version.substr(version.find(' ') + 1);
-    return node_main(*options);
+    // The error is printed here, while the log is open.
+    return exit_status_of(o ? join_and_run_node(given, *o) : std::unexpected(o.error()));
 }
 
 }  // namespace omx

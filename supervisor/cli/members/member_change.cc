@@ -63,11 +63,10 @@ Status serve_ssh_change(ServiceKind kind) {
     auto request = std::getline(std::cin, line) ? from_hex<SshChangeRequest>(line) : std::nullopt;
     if (!request || request->version != SshChangeRequest::kVersion)
         return fail("the omxsup that is installed there does not understand the request");
-    auto store = kind == ServiceKind::system ? open_system_keys(IfAbsent::fail) : KeyStore::of_user();
-    if (!store) return std::unexpected(store.error());
-    auto own = store->identity();
+    const auto store = OMX_VALUE(open_keys(kind));
+    auto own = store.identity();
     if (!own || own->admission.member != request->member) return fail("that account does not have the member's key");
-    auto phrase = change_node(*store, kind, request->change, tell_progress_by_ssh);
+    auto phrase = change_node(store, kind, request->change, tell_progress_by_ssh);
     if (!phrase) return std::unexpected(phrase.error());
     say_to_tunnel(*phrase);
     return {};

@@ -73,7 +73,7 @@ public:
         if (!invite) return std::unexpected(invite.error());
         if (auto sandbox = invite->needs_sandbox ? try_sandbox({}) : Status(); !sandbox)
             return fail("it can run no guest: " + sandbox.error().what);
-        OMX_TRY(open_keys(*invite));
+        OMX_TRY(choose_keys(*invite));
         auto key = SigningKey::generate();
         if (!key) return std::unexpected(key.error());
         OMX_TRY(apply(key->public_key()));
@@ -94,10 +94,8 @@ private:
         return message ? Result<Message>(*message) : fail("the connection has ended");
     }
 
-    Status open_keys(const Invite& invite) {
-        auto opened = service_ == ServiceKind::system ? open_system_keys(IfAbsent::create) : KeyStore::of_user();
-        if (!opened) return std::unexpected(opened.error());
-        store_ = *opened;
+    Status choose_keys(const Invite& invite) {
+        store_ = OMX_VALUE(open_keys(service_, IfAbsent::create));
         if (!store_.is_member())
             return node_is_running() ? fail("a node without keys runs there; stop it first") : Status();
         auto present = store_.identity();

@@ -1,12 +1,11 @@
 #include "supervisor/cli/mount/file_node.h"
 
-#include <poll.h>
 #include <sys/socket.h>
 
 #include <random>
 
 #include "protocol/base/stderr.h"
-#include "protocol/transport/hang_up.h"
+#include "protocol/base/waiting.h"
 #include "supervisor/base/options/reasons.h"
 #include "supervisor/links/node/greeting.h"
 #include "supervisor/links/node/node_channel.h"
@@ -103,13 +102,9 @@ FileNode::Connected FileNode::connect() {
         std::lock_guard guard(mutex_);
         return address_;
     }();
-    auto loop = Loop::make(LoopKind::epoll);
-    auto channel = loop ? open_node_channel(address, {PlainLinks::never, kPatienceMs, kPatienceSeconds, true})
-                        : std::unexpected(loop.error());
-    if (!channel) return std::unexpected(channel.error());
-    auto connection = std::make_unique<Connection>();
-    connection->loop = std::move(*loop);
-    connection->link = std::make_unique<Link>(std::move(*channel), *connection->loop);
+    auto channel = OMX_VALUE(open_node_channel(address, {PlainLinks::never, kPatienceMs, kPatienceSeconds, true}));
+    auto connection =
+        std::make_unique<Connection>(Connection{std::make_unique<Link>(std::move(channel), Loop::none())});
     connection->link->send(FrameType::hello, 0, hello);
     auto attached = exchange(*connection->link, {.op = Op::attach, .values = {client_}}, [] { return false; });
     if (!attached) return std::unexpected(attached.error());

@@ -23,7 +23,6 @@ public:
 
 private:
     struct Connection {
-        std::unique_ptr<Loop> loop;
         std::unique_ptr<Link> link;
         uint32_t uid = 0, gid = 0;
     };

@@ -2,9 +2,8 @@
 #include <dirent.h>
 #include <sys/file.h>
 
-#include <sstream>
-
 #include "protocol/base/dirents.h"
+#include "protocol/base/words.h"
 #include "supervisor/cli/mount/operations.h"
 
 namespace omx {
@@ -123,8 +122,7 @@ void list_directory(fuse_req_t request, fuse_ino_t id, size_t room, off_t offset
         if (call.file.node) {
             auto response = call.file.node->ask({Op::list_exports});
             if (response.error != ENOENT && call.has_failed(response)) return;
-            std::istringstream all(as_text(response.data));
-            for (std::string name; std::getline(all, name, '\0');) names.push_back(name);
+            std::ranges::copy(split(as_text(response.data), '\0'), std::back_inserter(names));
         } else {
             names.emplace_back(kHere);
             std::ranges::copy(call.mount.nodes.names(), std::back_inserter(names));

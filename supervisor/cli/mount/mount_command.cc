@@ -5,10 +5,9 @@
 #include <sys/prctl.h>
 
 #include <filesystem>
-#include <sstream>
 
 #include "protocol/base/descriptor_limit.h"
-#include "protocol/base/stderr.h"
+#include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/options/run_options.h"
 #include "supervisor/cli/mount/operations.h"
@@ -21,10 +20,8 @@ constexpr unsigned kMaxThreads = 1024;
 
 bool has_fusermount() {
     const char* path = getenv("PATH");
-    std::istringstream directories(fmt::format("/usr/bin:{}", path ? path : ""));
-    for (std::string directory; std::getline(directories, directory, ':');)
-        if (access((directory + "/fusermount3").c_str(), X_OK) == 0) return true;
-    return false;
+    return std::ranges::any_of(split(fmt::format("/usr/bin:{}", path ? path : ""), ':'),
+                               [](auto& directory) { return access((directory + "/fusermount3").c_str(), X_OK) == 0; });
 }
 
 // Without a flag that libfuse 3.14 does not know, the kernel refuses shared mappings of uncached files. It goes into
@@ -72,7 +69,9 @@ Status serve(const std::string& directory, bool foreground) {
     return ended < 0 ? fail_errno("the mount has failed", -ended) : Status();
 }
 
-Status carry_out(const MountOptions& options) {
+}  // namespace
+
+Status run_command(const MountOptions& options) {
     auto shown = printable(options.directory);
     if (options.unmount) {
         execlp("fusermount3", "fusermount3", "-u", "--", options.directory.c_str(), nullptr);
@@ -90,8 +89,6 @@ Status carry_out(const MountOptions& options) {
     return serve(directory, options.foreground);
 }
 
-}  // namespace
-
 std::optional<FuseObstacle> fuse_obstacle() {
     if (UniqueFd device(open("/dev/fuse", O_RDWR | O_CLOEXEC)); !device) {
         if (errno == EACCES) return FuseObstacle{"you may not open /dev/fuse", "run `sudo chmod 666 /dev/fuse`"};
@@ -100,12 +97,6 @@ std::optional<FuseObstacle> fuse_obstacle() {
     }
     if (geteuid() != 0 && !has_fusermount()) return FuseObstacle{"fusermount3 is missing", "install the package fuse3"};
     return std::nullopt;
-}
-
-int mount_main(const MountOptions& options) {
-    auto done = carry_out(options);
-    if (!done) print_to_stderr("omxsup: {}\n", done.error().what);
-    return done ? 0 : kExitOurFailure;
 }
 
 }  // namespace omx

@@ -1,7 +1,8 @@
 // `omxsup mount`: the exports of all nodes under one directory (docs/reference/mfs.md).
 #pragma once
 #include <optional>
-#include <string>
+
+#include "protocol/base/result.h"
 
 namespace omx {
 
@@ -9,7 +10,7 @@ struct MountOptions {
     std::string directory;
     bool foreground = false, unmount = false;
 };
-int mount_main(const MountOptions&);
+Status run_command(const MountOptions&);
 
 struct FuseObstacle {
     std::string what, remedy;

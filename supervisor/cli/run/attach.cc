@@ -2,8 +2,6 @@
 // but us, and passes on ^C.
 #include "supervisor/cli/run/attach.h"
 
-#include <poll.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -18,13 +16,14 @@
 #include "policy/programs.h"
 #include "protocol/base/descriptor_io.h"
 #include "protocol/cluster/daemon_socket.h"
-#include "protocol/base/stderr.h"
 #include "supervisor/links/control/asking.h"
 #include "supervisor/links/control/handover_lock.h"
 #include "supervisor/process/tracing/seizing.h"
 #include "supervisor/job/loop/supervise.h"
 #include "supervisor/programs/policy/ineffective_settings.h"
 #include "supervisor/links/ssh/tunnel.h"
+#include "protocol/base/pidfd.h"
+#include "supervisor/base/os/output.h"
 
 namespace omx {
 
@@ -128,15 +127,9 @@ Status may_be_attached(HomePid pid) {
     return {};
 }
 
-int failed(std::string_view what) {
-    print_to_stderr("omxsup: {}\n", what);
-    return kExitOurFailure;
-}
-
 // A copy of its descriptor 2, which its supervisor speaks to: ours is a command's that is over before.
 UniqueFd standard_error_of(HomePid pid) {
-    UniqueFd whole(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
-    return UniqueFd(static_cast<int>(syscall(SYS_pidfd_getfd, whole.get(), STDERR_FILENO, 0)));
+    return UniqueFd(static_cast<int>(syscall(SYS_pidfd_getfd, open_pidfd(pid.value).get(), STDERR_FILENO, 0)));
 }
 
 // ---- while it is away ----
@@ -150,7 +143,7 @@ std::atomic<int> tie_end = -1;                     // of a balanced job, which h
 
 void ask_to_end() {
     if (tie_end >= 0) send(tie_end, "e", 1, MSG_NOSIGNAL | MSG_DONTWAIT);
-    else syscall(SYS_pidfd_send_signal, supervisor_end.load(), SIGTERM, nullptr, 0);
+    else send_signal(supervisor_end, SIGTERM);
 }
 void bring_home() {
     if (!to_end.exchange(true)) ask_to_end();
@@ -188,18 +181,15 @@ void wait_for_supervisor(int end, HomePid pid) {
     }
 }
 
-int attach_to_balancer(AttachOptions o) {
+Result<int> attach_to_balancer(AttachOptions o) {
     HomePid pid(o.pid);
     auto& balancing = o.job.balancing;
     balancing.daemon = daemon_socket_name();
     if (auto daemon = connect_to_daemon(balancing.daemon); !daemon)
-        return failed("attach: neither --to nor $OMXSUP_ON names a node, and " + daemon.error().what);
-    auto ends = make_socket_pair(SOCK_STREAM);
-    if (!ends) return failed(ends.error().what);
-    auto& [ours, theirs] = *ends;
+        return fail("attach: neither --to nor $OMXSUP_ON names a node, and " + daemon.error().what);
+    auto [ours, theirs] = OMX_VALUE(make_socket_pair(SOCK_STREAM));
     balancing.tie = theirs.get();
-    auto supervisor = start_supervisor(o.job, [&](Features) { return hold_all(pid, o.family); }, SupervisorMemory::copy);
-    if (!supervisor) return failed(supervisor.error().what);
+    OMX_TRY(start_supervisor(o.job, [&](Features) { return hold_all(pid, o.family); }, SupervisorMemory::copy));
     theirs.reset();
     tie_end = ours.get();
     pass_on_interrupts();
@@ -239,31 +229,29 @@ Result<MovedFrame> take_on(HomePid pid, RunOptions job) {
     auto supervisor = hand_over(pid, job, *former ? (*former)->standing.cpu_suspects : std::vector<CpuFeatures>());
     if (!supervisor) return std::unexpected(supervisor.error());
     if (job.where == RunOptions::Where::home) return MovedFrame{.step = MovedFrame::Step::done};
-    UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, supervisor->value, 0)));
+    auto end = open_pidfd(supervisor->value);
     auto moved = ask_to_move(pid, Wish::away);
     if (moved) return moved;
     if (*former) put_back(pid, (*former)->standing, job);
-    else syscall(SYS_pidfd_send_signal, end.get(), kLetGo, nullptr, 0);
+    else send_signal(end.get(), kLetGo);
     return moved;
 }
 
-int attach_main(AttachOptions o) {
+Result<int> run_command(AttachOptions o) {
     HomePid pid(o.pid);
     o.job.subject = pid;
     o.job.rules.policy = load_policy().policy;
     o.job.allows_richer_cpus |= o.job.rules.policy.allows_richer_cpus();
-    if (auto may = may_be_attached(pid); !may) return failed(may.error().what);
+    OMX_TRY(may_be_attached(pid));
     warn_of_ineffective_settings(o.job.rules.policy);
     if (o.job.where == RunOptions::Where::home) return attach_to_balancer(o);
     auto job = o.job;
-    auto node = open_tunnel(job.node, job.patience_s);
-    if (!node) return failed(node.error().what);
-    job.node = *node;
-    auto supervisor = start_supervisor(job, [&](Features) { return hold_together(pid, o.family); }, SupervisorMemory::copy);
-    if (!supervisor) return failed(supervisor.error().what);
-    UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, supervisor->value, 0)));
+    job.node = OMX_VALUE(open_tunnel(job.node, job.patience_s));
+    auto hold = [&](Features) { return hold_together(pid, o.family); };
+    auto supervisor = OMX_VALUE(start_supervisor(job, hold, SupervisorMemory::copy));
+    auto end = open_pidfd(supervisor.value);
     supervisor_end = end.get();
-    own_supervisor = supervisor->value;
+    own_supervisor = supervisor.value;
     pass_on_interrupts();
     int status = 0;
     bool some_away = false;
@@ -272,10 +260,10 @@ int attach_main(AttachOptions o) {
         auto moved = ask_to_move(each, Wish::away);
         some_away |= moved.has_value();
         if (moved) say_it_moved(each, "away", *moved);
-        else if (int failure = failed(moved.error().what); each == pid) status = failure;
+        else if (int failure = exit_status_of(Status(std::unexpected(moved.error()))); each == pid) status = failure;
     }
     if (status != 0 && some_away) bring_home();
-    else if (status != 0) syscall(SYS_pidfd_send_signal, end.get(), kLetGo, nullptr, 0);
+    else if (status != 0) send_signal(end.get(), kLetGo);
     if (end) wait_for_supervisor(end.get(), pid);
     return interrupted ? 0 : status;
 }

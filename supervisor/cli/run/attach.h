@@ -15,7 +15,7 @@ struct AttachOptions {
 
 // Until the job has ended or been let go: 0. 125 with one line that says why, if the process could not be taken on or
 // moved: then it goes on as if nobody had asked.
-int attach_main(AttachOptions);
+Result<int> run_command(AttachOptions);
 
 // The same for one that may be in a job already, which lets go of it when the node has said that it takes it. Its new
 // supervisor stays with it, in nobody's foreground, and has that job's options. If it can't leave, it stays in the job.

@@ -8,6 +8,7 @@
 
 #include "loader/tracing/bare_call.h"
 #include "supervisor/cli/run/run.h"
+#include "protocol/base/words.h"
 
 namespace omx {
 
@@ -16,13 +17,9 @@ namespace {
 std::vector<std::string> places_of(const std::string& name) {
     if (name.empty() || name.contains('/')) return {name};
     const char* path = getenv("PATH");
-    std::string directories = path ? path : "/bin:/usr/bin";
     std::vector<std::string> places;
-    for (size_t at = 0, end; at <= directories.size(); at = end + 1) {
-        end = std::min(directories.find(':', at), directories.size());
-        auto directory = directories.substr(at, end - at);
+    for (auto& directory : split(std::string(path ? path : "/bin:/usr/bin") + ':', ':'))
         places.push_back(directory.empty() ? name : directory + "/" + name);      // none: the working directory
-    }
     return places;
 }
 

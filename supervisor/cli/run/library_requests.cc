@@ -5,8 +5,8 @@
 
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/transport/tunnel_address.h"
+#include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/run/migrate.h"
-#include "supervisor/cli/status/commands.h"
 #include "supervisor/links/control/asking.h"
 
 namespace omx {

@@ -126,7 +126,7 @@ Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOpt
     return move_to_other_node(pid, node, job);
 }
 
-int move_main(const MoveOptions& o) {
+int run_command(const MoveOptions& o) {
     let_interrupt_call_off();
     RunOptions job{.command = {o.detach ? "detach" : "migrate", std::to_string(o.pid)}};
     job.rules.policy = load_policy().policy;

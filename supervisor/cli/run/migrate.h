@@ -22,6 +22,6 @@ Result<MovedFrame> move_process(HomePid, const std::string& to, const RunOptions
 Result<MovedFrame> move_on_request(const MoveOptions&, const RunOptions& job);
 
 // 0, or 125 with one line that says why.
-int move_main(const MoveOptions&);
+int run_command(const MoveOptions&);
 
 }  // namespace omx

@@ -230,7 +230,7 @@ Result<UniqueFd> prepare_to_resume(RunOptions& o, const SavedJob& job) {
     return claim;
 }
 
-int run_main(const RunOptions& given) {
+int run_command(const RunOptions& given) {
     auto identity = JobIdentity::create(given.name, as_command_line(given.command), HomePid(getpid()));
     auto sign = announce_start(identity);
     if (auto harmless = check_outputs(given); !harmless) return complain(harmless.error().what, kExitOurFailure);

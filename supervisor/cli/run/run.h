@@ -7,7 +7,7 @@ namespace omx {
 struct SavedJob;
 
 // Becomes COMMAND: returns only if that failed, with one of the statuses above and one line on stderr.
-int run_main(const RunOptions&);
+int run_command(const RunOptions&);
 
 // For a job whose processes exist already. It applies the policy, and finds the job's balancer or opens its tunnels.
 // It returns the claim to the file of --save-to.

@@ -68,7 +68,7 @@ Status check_room_at_home(HomePid member, uint64_t bytes) {
 
 Status JobCut::connect(pid_t supervisor) {
     if (links_.contains(supervisor)) return {};
-    auto peer = reach_supervisor(supervisor, loop_);
+    auto peer = reach_supervisor(supervisor);
     if (peer && peer->user != geteuid()) return fail("it belongs to another user; save it as that user");
     if (peer) links_[supervisor] = std::move(peer->link);
     return {};
@@ -123,7 +123,7 @@ JobCut::Survey JobCut::survey() {
     std::vector<HomePid> seeds{root_};
     std::set<pid_t> supervisors;
     Survey found;
-    for (const auto& job : running_jobs(loop_, JobRequest::identify)) {
+    for (const auto& job : running_jobs(JobRequest::identify)) {
         // One that was too slow to answer has told neither its job nor its untraced processes.
         auto slow = std::ranges::find_if(job.supervisors, [&](const JobListing& each) {
             return each.silent && (job.identity.id == job_.id || links_.contains(each.supervisor));

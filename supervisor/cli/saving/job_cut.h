@@ -13,8 +13,8 @@ namespace omx {
 class JobCut {
 public:
     // The job need have no supervisor. Its identity's pid is that of its root.
-    JobCut(Loop& loop, JobIdentity job, const FreezeTerms& terms, TransferMeter& meter)
-        : loop_(loop), job_(std::move(job)), terms_(terms), meter_(meter) {}
+    JobCut(JobIdentity job, const FreezeTerms& terms, TransferMeter& meter)
+        : job_(std::move(job)), terms_(terms), meter_(meter) {}
     ~JobCut() { thaw(); }
     JobCut(const JobCut&) = delete;
     JobCut& operator=(const JobCut&) = delete;
@@ -52,7 +52,6 @@ private:
     Status connect(pid_t supervisor);
     Status supervise_untraced(const std::vector<TreeMember>&);
 
-    Loop& loop_;
     JobIdentity job_;
     FreezeTerms terms_;
     TransferMeter& meter_;

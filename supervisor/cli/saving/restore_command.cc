@@ -41,9 +41,7 @@ Result<UniqueFd> claim_job(const SavedJob& job) {
     for (const auto& process : job.processes)
         if (is_same_boot && KnownProcess{HomePid(process.home_pid), process.started}.is_alive())
             return still_runs(fmt::format(", with process {}", process.home_pid));
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) return std::unexpected(loop.error());
-    for (const auto& running : running_jobs(**loop, JobRequest::identify))
+    for (const auto& running : running_jobs(JobRequest::identify))
         for (const auto& [pid, row] : running.processes)
             if (running.identity.id == job.id && KnownProcess::of(pid)) return still_runs(", as job " + job.id);
     // The init of a copy that has just ended needs a moment to exit.
@@ -205,7 +203,7 @@ Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions
 
 }  // namespace
 
-int restore_main(const RestoreOptions& options) {
+int run_command(const RestoreOptions& options) {
     auto refuse = [&](const Error& error) {
         // The list of changed files has several lines, and every name in it is printable.
         print_to_stderr("omxsup: cannot {} {}: {}\n", options.is_info ? "read" : "restore", printable(options.file),

@@ -11,6 +11,6 @@ struct RestoreOptions {
     RunOptions job;
 };
 // Ends as the job does, or returns 125 after saying why the job has not begun.
-int restore_main(const RestoreOptions&);
+int run_command(const RestoreOptions&);
 
 }  // namespace omx

@@ -1,12 +1,9 @@
-#include "supervisor/cli/saving/save_command.h"
-
 #include <fcntl.h>
 #include <fmt/ranges.h>
 #include <poll.h>
 #include <sys/socket.h>
 
 #include <algorithm>
-#include <charconv>
 #include <thread>
 
 #include "loader/os/cpu_usage.h"
@@ -15,9 +12,10 @@
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/masks.h"
 #include "protocol/base/stderr.h"
+#include "protocol/base/words.h"
 #include "protocol/security/hex.h"
-#include "supervisor/base/os/output.h"
 #include "supervisor/base/os/self_spawn.h"
+#include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/saving/job_cut.h"
 #include "supervisor/job/history/save_owner.h"
 #include "supervisor/saving/dump/descriptor_dump.h"
@@ -34,10 +32,10 @@ namespace {
 constexpr std::chrono::seconds kSignallingTakes{2}, kAnswerPatience{20};
 
 // A command that is seized before its own supervisor has done so would lose that one.
-std::vector<RunningJob> jobs_once_started(Loop& loop, const std::string& word) {
+std::vector<RunningJob> jobs_once_started(const std::string& word) {
     auto deadline = std::chrono::steady_clock::now() + kAnswerPatience;
     for (;; std::this_thread::sleep_for(std::chrono::milliseconds(10))) {
-        auto running = running_jobs(loop, JobRequest::identify);
+        auto running = running_jobs(JobRequest::identify);
         auto named = jobs_named(running, word);
         // A supervisor that is too slow for a listing has not told its job's id and name.
         bool is_pid = word.find_first_not_of("0123456789") == std::string::npos;
@@ -51,28 +49,22 @@ std::vector<RunningJob> jobs_once_started(Loop& loop, const std::string& word) {
 }
 
 // A pid that is in no job stands for that process and its descendants.
-Result<JobIdentity> job_to_save(Loop& loop, const std::string& word) {
-    auto running = jobs_once_started(loop, word);
+Result<JobIdentity> job_to_save(const std::string& word) {
+    auto running = jobs_once_started(word);
     auto named = jobs_named(running, word);
-    std::vector<std::string> ids;
-    ids.reserve(named.size());
-    for (const auto* job : named) ids.push_back(job->identity.id);
     if (named.size() > 1)
-        return fail(fmt::format("{} jobs are called '{}'; give the id of one: {}", ids.size(), printable(word),
-                                fmt::join(ids, " ")));
+        return fail(fmt::format("{} jobs are called '{}'; give the id of one: {}", named.size(), printable(word),
+                                ids_of(named)));
     if (!named.empty() && named.front()->uid != geteuid())
         return fail("that job is another user's; save it as that user");
     if (!named.empty() && !named.front()->is_answering()) return fail("a supervisor of that job does not answer");
     if (!named.empty()) return named.front()->identity;
-    HomePid pid;
-    bool is_number =
-        std::from_chars(word.data(), word.data() + word.size(), pid.value).ptr == word.data() + word.size();
+    const HomePid pid(parse_number<pid_t>(word).value_or(0));
     for (const auto& job : running)
-        if (is_number && job.processes.contains(pid))
+        if (job.processes.contains(pid))
             return fail(fmt::format("process {0} is only a part of job {1}; save that as `omxsup save {1} FILE`", word,
                                     job.identity.id));
-    if (!is_number || pid.value <= 0 || TaskStatus(pid).number("Tgid") != pid.value)
-        return fail(no_such_job(running, word));
+    if (pid.value <= 0 || TaskStatus(pid).number("Tgid") != pid.value) return fail(no_such_job(running, word));
     return JobIdentity::create("", command_line_at_home(pid), pid);
 }
 
@@ -232,8 +224,7 @@ Result<SaveOutcome> save_once(JobCut& cut, const JobIdentity& identity, const Sa
     return outcome;
 }
 
-Result<SaveOutcome> save_job(Loop& loop, const JobIdentity& identity, const SaveOptions& options,
-                             const UniqueFd& leader) {
+Result<SaveOutcome> save_job(const JobIdentity& identity, const SaveOptions& options, const UniqueFd& leader) {
     constexpr int kMostTries = 12;
     raise_limit_of_files();
     for (int signal : {SIGXFSZ, SIGPIPE}) std::signal(signal, SIG_IGN);
@@ -241,7 +232,7 @@ Result<SaveOutcome> save_job(Loop& loop, const JobIdentity& identity, const Save
         .saver = getpid(), .is_automatic = static_cast<bool>(leader), .includes_secrets = options.includes_secrets};
     for (int tries = 0;;) {
         TransferMeter meter;
-        JobCut cut(loop, identity, terms, meter);
+        JobCut cut(identity, terms, meter);
         auto outcome = save_once(cut, identity, options, leader, meter);
         if (!outcome && outcome.error().what.ends_with(kTryAgain) && ++tries < kMostTries) {
             cut.thaw_for_another_try();
@@ -257,13 +248,13 @@ Result<SaveOutcome> save_job(Loop& loop, const JobIdentity& identity, const Save
 }
 
 // Only what two looks find counts, since a look at a running job meets passing states.
-void check_job(Loop& loop, const SaverOrder& order, const UniqueFd& leader) {
+void check_job(const SaverOrder& order, const UniqueFd& leader) {
     constexpr int kBetweenLooksMs = 500;
     auto tell = [&](const std::string& text) { send(leader.get(), text.data(), text.size(), MSG_NOSIGNAL); };
     if (access(real_path_of(order.file.text()).parent_path().c_str(), W_OK | X_OK) < 0)
         tell(fail_errno("its directory").error().what);
     TransferMeter meter;
-    JobCut cut(loop, order.job, {.includes_secrets = order.includes_secrets}, meter);
+    JobCut cut(order.job, {.includes_secrets = order.includes_secrets}, meter);
     auto first = cut.find_obstacles(order.streams);
     if (pollfd end{leader.get(), POLLIN, 0}; first.empty() || poll(&end, 1, kBetweenLooksMs) != 0) return;
     for (const auto& [pid, text] : cut.find_obstacles(order.streams))
@@ -278,24 +269,20 @@ void mark_finished(const SaverOrder& order) {
 
 }  // namespace
 
-int save_main(const SaveOptions& options) {
-    auto loop = Loop::make(LoopKind::epoll);
-    auto job = loop ? job_to_save(**loop, options.job) : std::unexpected(loop.error());
-    if (!job) return exit_status_after(job.error());
+Status run_command(const SaveOptions& options) {
+    const auto job = OMX_VALUE(job_to_save(options.job));
     if (auto possible = options.ends_job ? JobInit::check_namespaces() : Status(); !possible)
-        return exit_status_after({possible.error().what + "; for another machine, save the job without --exit"});
+        return fail(possible.error().what + "; for another machine, save the job without --exit");
     TransferMeter::catch_interrupts();
-    auto outcome = save_job(**loop, *job, options, UniqueFd());
-    if (!outcome && outcome.error().code == EINPROGRESS) return exit_status_after(outcome.error());
-    if (!outcome)
-        return exit_status_after(
-            {fmt::format("job {} is not saved: {}", printable(options.job), outcome.error().what)});
+    auto outcome = save_job(job, options, UniqueFd());
+    if (!outcome && outcome.error().code == EINPROGRESS) return std::unexpected(outcome.error());
+    if (!outcome) return fail(fmt::format("job {} is not saved: {}", printable(options.job), outcome.error().what));
     if (!outcome->notice.empty()) print_to_stderr("omxsup: {}\n", outcome->notice);
     bool has_ended = options.ends_job && !TransferMeter::is_interrupted();
-    fmt::print("job {} is saved in {} ({} process{}, {:.1f} MiB), and {}\n", printable(options.job),
-               printable(options.file), outcome->processes, outcome->processes == 1 ? "" : "es",
-               static_cast<double>(outcome->written_bytes) / (1 << 20), has_ended ? "has ended" : "runs on");
-    return 0;
+    fmt::print("job {} is saved in {} ({}, {:.1f} MiB), and {}\n", printable(options.job), printable(options.file),
+               counted(outcome->processes, "process", "es"), static_cast<double>(outcome->written_bytes) / (1 << 20),
+               has_ended ? "has ended" : "runs on");
+    return {};
 }
 
 int saver_main() {
@@ -303,13 +290,12 @@ int saver_main() {
     for (int signal : {SIGTERM, SIGHUP, SIGINT}) std::signal(signal, SIG_IGN);
     auto order = from_bytes<SaverOrder>(take_spawn_order());
     auto report = take_spawn_descriptor(0);
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!order || !loop || !report) return 1;
-    if (order->task == SaverOrder::Task::check) check_job(**loop, *order, report);
+    if (!order || !report) return 1;
+    if (order->task == SaverOrder::Task::check) check_job(*order, report);
     if (order->task == SaverOrder::Task::mark_finished) mark_finished(*order);
     if (order->task != SaverOrder::Task::save) return 0;
     SaveOptions options{order->job.id, order->file.text(), false, order->includes_secrets};
-    return save_job(**loop, order->job, options, report) ? 0 : 1;
+    return save_job(order->job, options, report) ? 0 : 1;
 }
 
 }  // namespace omx

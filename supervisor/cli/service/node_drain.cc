@@ -1,13 +1,11 @@
 #include "supervisor/cli/service/node_drain.h"
 
-#include <poll.h>
-#include <sys/syscall.h>
-
 #include <csignal>
 #include <map>
 #include <thread>
 
 #include "protocol/base/monotonic.h"
+#include "protocol/base/pidfd.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/cli/service/drain_watch.h"
 #include "supervisor/cli/service/link_traffic.h"
@@ -44,15 +42,14 @@ uint16_t port_of_own_node() {
 
 // The second signal ends what is left. Without guests that is only the links of homes that do not answer.
 Status end_drained_node(bool ends_guests) {
-    constexpr int kLinksEndMs = 10'000;
+    constexpr std::chrono::seconds kLinksEnd{10};
     auto pid = daemon_pid(own_daemon_socket_name());
     if (!pid) return {};
-    UniqueFd process(static_cast<int>(syscall(SYS_pidfd_open, *pid, 0)));
-    auto send = [&](int signal) { return syscall(SYS_pidfd_send_signal, process.get(), signal, nullptr, 0) == 0; };
-    if (!send(SIGTERM)) return errno == ESRCH ? Status() : fail_errno("can't stop the node");
-    if (ends_guests) send(SIGINT);
-    for (pollfd exited{process.get(), POLLIN, 0}; poll(&exited, 1, kLinksEndMs) != 1;)
-        if (auto status = command_node("status"); status && status->guests == 0) send(SIGINT);
+    const auto process = open_pidfd(*pid);
+    if (!send_signal(process.get(), SIGTERM)) return errno == ESRCH ? Status() : fail_errno("can't stop the node");
+    if (ends_guests) send_signal(process.get(), SIGINT);
+    while (!await_exit(process.get(), deadline_in(kLinksEnd)))
+        if (auto status = command_node("status"); status && status->guests == 0) send_signal(process.get(), SIGINT);
     return {};
 }
 

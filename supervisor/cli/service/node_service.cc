@@ -1,14 +1,11 @@
 #include "supervisor/cli/service/node_service.h"
 
-#include <poll.h>
-#include <sys/syscall.h>
-
 #include <algorithm>
 #include <csignal>
 #include <fstream>
-#include <sstream>
 
 #include "loader/os/cpu_usage.h"
+#include "protocol/base/pidfd.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
 #include "remote/daemon/admin/log_file.h"
@@ -23,17 +20,13 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr std::chrono::seconds kStartPatience{20};
-constexpr int kLookMs = 10;
-
-UniqueFd watch_process(pid_t pid) { return UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, pid, 0))); }
+constexpr std::chrono::milliseconds kLookEvery{10};
 
 // Nothing tells when a socket begins to listen. A node can still fail after that, until it answers a command. `process`
 // is a pidfd, or -1.
 bool await_node(int process) {
-    for (auto end = std::chrono::steady_clock::now() + kStartPatience; !node_is_running() || !command_node("status");) {
-        pollfd exited{process, POLLIN, 0};
-        if (poll(&exited, 1, kLookMs) == 1 || std::chrono::steady_clock::now() > end) return false;
-    }
+    for (auto end = deadline_in(kStartPatience); !node_is_running() || !command_node("status");)
+        if (await_events(process, POLLIN, deadline_in(kLookEvery)) || has_passed(end)) return false;
     return true;
 }
 
@@ -45,11 +38,8 @@ LogFollower end_of_log(const fs::path& path) {
 }
 
 std::unexpected<Error> start_failure(LogFollower& log, std::string_view otherwise) {
-    constexpr std::string_view kMark = "omxsup: ";
-    auto text = log.read();
-    auto at = text.rfind(kMark);
-    if (at == std::string::npos) return fail(fmt::format("the node did not start; see {}", otherwise));
-    return fail("the node did not start: " + text.substr(at + kMark.size(), text.find('\n', at) - at - kMark.size()));
+    const auto message = last_message_in(log.read());
+    return fail("the node did not start" + (message ? ": " + *message : fmt::format("; see {}", otherwise)));
 }
 
 void remove_unit(ServiceKind kind) {
@@ -82,13 +72,13 @@ Result<std::string> start_detached(ServiceKind kind, const Words& command, const
     auto news = end_of_log(log);
     // Root's environment is not for the service's account to read.
     std::array<char*, 1> empty{};
-    auto pid = spawn_detached(command, SpawnRequest::kNull, kind == ServiceKind::system ? empty.data() : environ);
-    if (!pid) return std::unexpected(pid.error());
-    auto process = watch_process(*pid);
+    auto request = detached_request(command);
+    if (kind == ServiceKind::system) request.environment = empty.data();
+    const auto pid = OMX_VALUE(spawn(std::move(request)));
+    const auto process = open_pidfd(pid);
     if (await_node(process.get()))
         return fmt::format("detached, until the machine restarts; its log is {}", printable(log.string()));
-    pollfd exited{process.get(), POLLIN, 0};
-    if (syscall(SYS_pidfd_send_signal, process.get(), SIGKILL, nullptr, 0) == 0) poll(&exited, 1, -1);
+    if (send_signal(process.get(), SIGKILL)) await_exit(process.get());
     return start_failure(news, "what `omxsup node` says");
 }
 
@@ -139,11 +129,9 @@ Status stop_node() {
     if (!node_is_running()) return {};
     auto pid = daemon_pid(own_daemon_socket_name());
     if (!pid) return std::unexpected(pid.error());
-    auto process = watch_process(*pid);
-    if (syscall(SYS_pidfd_send_signal, process.get(), SIGTERM, nullptr, 0) != 0)
-        return fail_errno("can't stop the node");
-    pollfd exited{process.get(), POLLIN, 0};
-    poll(&exited, 1, -1);
+    auto process = open_pidfd(*pid);
+    if (!send_signal(process.get(), SIGTERM)) return fail_errno("can't stop the node");
+    await_exit(process.get());
     return {};
 }
 
@@ -155,10 +143,7 @@ Status stop_node_service(ServiceKind kind) {
 Words present_node_command(ServiceKind kind) {
     auto pid = daemon_pid(own_daemon_socket_name());
     if (!pid) return command_of_unit(read_proc_file(unit_path(kind)));
-    Words words;
-    std::istringstream line(read_proc_file(fmt::format("/proc/{}/cmdline", *pid)));
-    for (std::string word; std::getline(line, word, '\0');) words.push_back(word);
-    return words;
+    return records_of(HomePid(*pid), "cmdline");
 }
 
 Words present_node_options(ServiceKind kind) {

@@ -1,6 +1,5 @@
 #include "supervisor/cli/service/node_trial.h"
 
-#include <poll.h>
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -10,6 +9,7 @@
 #include "policy/files/policy_files.h"
 #include "policy/rules/node_rules.h"
 #include "protocol/base/descriptor_limit.h"
+#include "protocol/base/waiting.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/transport/hosts.h"
 #include "supervisor/base/options/reasons.h"
@@ -35,13 +35,11 @@ std::vector<std::string> tcp_obstacles(const std::vector<std::string>& addresses
         if (attempt && connect(attempt.get(), ends->front().get(), ends->front().bytes) != 0) errors[i] = errno;
         if (errors[i] == EINPROGRESS) sockets[i] = std::move(attempt);
     }
-    auto end = std::chrono::steady_clock::now() + patience;
+    const auto end = deadline_in(patience);
     std::vector<std::string> obstacles(addresses.size());
     for (size_t i = 0; i < addresses.size(); i++) {
-        auto left = std::chrono::ceil<std::chrono::milliseconds>(end - std::chrono::steady_clock::now());
-        pollfd connected{sockets[i].get(), POLLOUT, 0};
         socklen_t size = sizeof(int);
-        if (sockets[i] && poll(&connected, 1, static_cast<int>(std::max(left, 0ms).count())) == 1)
+        if (sockets[i] && await_events(sockets[i].get(), POLLOUT, end))
             getsockopt(sockets[i].get(), SOL_SOCKET, SO_ERROR, &errors[i], &size);
         if (errors[i])
             obstacles[i] = fmt::format("its TCP port {} can't be reached ({}); open it in the firewall", ports[i],
@@ -52,7 +50,7 @@ std::vector<std::string> tcp_obstacles(const std::vector<std::string>& addresses
 
 // The daemon has no event to offer for this. None if this machine's node does not run.
 Result<std::optional<NodeRow>> await_gossip_from(const std::string& address) {
-    for (auto end = std::chrono::steady_clock::now() + 20s; std::chrono::steady_clock::now() < end;) {
+    for (auto end = deadline_in(20s); !has_passed(end);) {
         auto nodes = nodes_of_cluster();
         if (!nodes) return std::nullopt;
         for (const auto& node : *nodes)
@@ -62,12 +60,6 @@ Result<std::optional<NodeRow>> await_gossip_from(const std::string& address) {
     }
     return fail(fmt::format("this machine's node does not hear from it; open UDP port {} there, and this one's here",
                             Address::parse(address).value_or(Address()).port));
-}
-
-std::string last_message_in(std::string_view output) {
-    constexpr std::string_view kMark = "omxsup: ";
-    if (auto at = output.rfind(kMark); at != std::string_view::npos) output.remove_prefix(at + kMark.size());
-    return std::string(output.substr(0, output.find('\n')));
 }
 
 }  // namespace
@@ -88,9 +80,9 @@ Result<std::string> try_out_node(const std::string& address) {
     bool is_closed = std::ranges::any_of(std::array{Closure::blocked, Closure::blocked_by_user, Closure::send_only,
                                                     Closure::hours, Closure::in_use, Closure::battery},
                                          [&](auto closure) { return output.contains(describe(closure)); });
-    if (!has_run && !is_closed && Reason::from_peer(output).cause != Cause::not_admitted)
-        return fail(last_message_in(output));
-    return row.unusable.empty() ? last_message_in(output) : row.unusable;
+    const auto message = last_message_in(output).value_or(output.substr(0, output.find('\n')));
+    if (!has_run && !is_closed && Reason::from_peer(output).cause != Cause::not_admitted) return fail(message);
+    return row.unusable.empty() ? message : row.unusable;
 }
 
 void mark_unreachable(std::vector<NodeRow>& nodes) {

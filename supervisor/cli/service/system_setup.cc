@@ -37,7 +37,8 @@ Status create_account() {
 
 }  // namespace
 
-Result<KeyStore> open_system_keys(IfAbsent if_absent) {
+Result<KeyStore> open_keys(ServiceKind kind, IfAbsent if_absent) {
+    if (kind == ServiceKind::personal) return KeyStore::of_user();
     if (geteuid() != 0 && !is_system_service()) return fail("--system needs root");
     if (!system_account() && if_absent == IfAbsent::create) OMX_TRY(create_account());
     auto account = address_system_service();

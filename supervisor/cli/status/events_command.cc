@@ -1,7 +1,7 @@
 #include "protocol/base/json.h"
+#include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
-#include "supervisor/base/os/output.h"
-#include "supervisor/cli/run/tools.h"
+#include "supervisor/cli/run/commands.h"
 
 namespace omx {
 namespace {
@@ -24,18 +24,14 @@ Json event_json(const MoveEvent& event) {
 }
 
 std::string text_line(const MoveEvent& event) {
-    auto seconds = static_cast<time_t>(event.unix_ms / 1000);
-    tm local{};
-    localtime_r(&seconds, &local);
-    std::array<char, 32> time{};
-    strftime(time.data(), time.size(), "%F %T", &local);
+    const auto time = as_local_time(static_cast<time_t>(event.unix_ms / 1000));
     if (event.is_loss())
-        return fmt::format("{}  {} ({}) was lost on {}, and its output files may be incomplete: {}", time.data(),
-                           event.pid, event.reason, event.from, event.error);
+        return fmt::format("{}  {} ({}) was lost on {}, and its output files may be incomplete: {}", time, event.pid,
+                           event.reason, event.from, event.error);
     if (event.is_recovery())
-        return fmt::format("{}  {} ({}) was recovered: {}", time.data(), event.pid,
+        return fmt::format("{}  {} ({}) was recovered: {}", time, event.pid,
                            event.program.substr(event.program.rfind('/') + 1), event.reason);
-    return fmt::format("{}  {} ({}) {} from {} to {}: {}", time.data(), event.pid,
+    return fmt::format("{}  {} ({}) {} from {} to {}: {}", time, event.pid,
                        event.program.substr(event.program.rfind('/') + 1),
                        event.error.empty() ? "moved" : "could not move", event.from, event.to,
                        event.error.empty() ? event.reason : event.error);
@@ -69,9 +65,6 @@ Status follow(bool as_json) {
 
 }  // namespace
 
-int events_main(const EventsOptions& options) {
-    auto done = options.follow ? follow(options.json) : show(options.json);
-    return done ? 0 : exit_status_after(done.error());
-}
+Status run_command(const EventsOptions& options) { return options.follow ? follow(options.json) : show(options.json); }
 
 }  // namespace omx

@@ -1,8 +1,8 @@
 // `omxsup ps --guests`: who runs what on this machine's node, or on those of other members.
-#include <sstream>
 
 #include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
+#include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/security/hex.h"
 #include "supervisor/cli/cluster/member_commands.h"
@@ -29,7 +29,7 @@ Json hosted_guest_json(const HostedGuest& guest) {
                          {"node", guest.node}});
 }
 
-void print_guests(const std::vector<HostedGuest>& guests, const GuestsOptions& options) {
+void print_guests(const std::vector<HostedGuest>& guests, const PsOptions& options) {
     if (options.json) return fmt::print("{}", Json::array(guests, hosted_guest_json).lines());
     size_t owner = 5, width = 4;
     for (const auto& [node, row] : guests)
@@ -44,7 +44,7 @@ void print_guests(const std::vector<HostedGuest>& guests, const GuestsOptions& o
                    row.command);
 }
 
-Status list_own_guests(const GuestsOptions& options) {
+Status list_own_guests(const PsOptions& options) {
     if (options.where.system) OMX_TRY(address_system_service());
     auto status = command_node("guests");
     if (!status) return std::unexpected(status.error());
@@ -55,8 +55,7 @@ Status list_own_guests(const GuestsOptions& options) {
 }
 
 bool read_guest_records(const std::string& node, const std::string& records, std::vector<HostedGuest>& guests) {
-    std::istringstream lines(records);
-    for (std::string line; std::getline(lines, line);) {
+    for (const auto& line : split(records)) {
         auto row = from_hex<GuestRow>(line);
         if (!row) return print_to_stderr("omxsup: {} has sent a list of guests that makes no sense\n", node), false;
         guests.push_back({node, std::move(*row)});
@@ -65,7 +64,7 @@ bool read_guest_records(const std::string& node, const std::string& records, std
 }
 
 // The guests of the nodes that answer are listed, even if others do not.
-Status list_members_guests(const GuestsOptions& options) {
+Status list_members_guests(const PsOptions& options) {
     auto outcomes = order_members(options.where, {std::string(AdminOrder::kGuests)});
     if (!outcomes) return std::unexpected(outcomes.error());
     std::vector<HostedGuest> guests;
@@ -90,8 +89,8 @@ Status print_guest_records() {
     return {};
 }
 
-int guests_main(const GuestsOptions& options) {
-    return exit_status_of(options.where.is_local() ? list_own_guests(options) : list_members_guests(options));
+Status list_guests(const PsOptions& options) {
+    return options.where.is_local() ? list_own_guests(options) : list_members_guests(options);
 }
 
 }  // namespace omx

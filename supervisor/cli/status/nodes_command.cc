@@ -3,11 +3,10 @@
 #include "loader/os/scheduling.h"
 #include "policy/files/policy_files.h"
 #include "protocol/base/json.h"
-#include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/run/run.h"
 #include "supervisor/cli/service/node_trial.h"
-#include "supervisor/cli/status/commands.h"
 
 namespace omx {
 namespace {
@@ -70,21 +69,21 @@ void sort_nodes(std::vector<NodeRow>& nodes) {
     std::ranges::sort(nodes, {}, [](auto& node) { return std::tuple(!node.is_home, node.name, node.address); });
 }
 
-int nodes_main(const NodesOptions& options) {
+Status run_command(const NodesOptions& options) {
     auto nodes = nodes_of_cluster();
     if (nodes && (options.allows_richer_cpus || load_policy().policy.allows_richer_cpus()))
         for (auto& node : *nodes)
             if (node.needs_consent) node.unusable.clear();
-    if (options.cpus) return print_cpus(nodes.value_or(std::vector<NodeRow>())), 0;
-    if (!nodes) {
-        print_to_stderr("omxsup: {}\n", nodes.error().what);
-        return kExitOurFailure;
+    if (options.cpus) {
+        print_cpus(nodes.value_or(std::vector<NodeRow>()));
+        return {};
     }
+    if (!nodes) return std::unexpected(nodes.error());
     add_versions(*nodes);
     mark_unreachable(*nodes);
     sort_nodes(*nodes);
     options.json ? fmt::print("{}", json_of(*nodes).lines()) : print_table(*nodes);
-    return 0;
+    return {};
 }
 
 }  // namespace omx

@@ -61,7 +61,7 @@ std::vector<HomePid> supervised_processes() {
 
 // A process that changes its supervisor during a listing may be in neither's answer. These supervisors may have one.
 std::vector<pid_t> successors(const PsRows& rows, const std::vector<JobListing>& jobs, std::vector<HomePid> expected,
-                              std::chrono::steady_clock::time_point deadline) {
+                              Deadline deadline) {
     std::ranges::copy(processes_in_handover(), std::back_inserter(expected));
     std::erase_if(expected, [&](HomePid pid) { return rows.contains(pid) || TaskStatus(pid).has_ended(); });
     for (auto pid : expected) await_handover(pid, deadline);
@@ -126,19 +126,19 @@ void mark_stopped(PsRows& rows) {
     for (auto pid : stopped) rows[pid].state = kStopped;
 }
 
-Survey survey_jobs(Loop& loop, Listing listing, JobRequest request) {
+Survey survey_jobs(Listing listing, JobRequest request) {
     constexpr int kRounds = 4;  // New jobs may start without end.
-    auto deadline = std::chrono::steady_clock::now() + kListingPatience;
+    auto deadline = deadline_in(kListingPatience);
     std::vector<JobListing> jobs;
     PsRows rows;
     auto to_ask = find_supervisors();
     // A whole handover may fall within one search, so a listing that is not repeated begins with two.
     auto expected = listing == Listing::once && !to_ask.empty() ? supervised_processes() : std::vector<HomePid>();
-    for (int round = 0; round < kRounds && !to_ask.empty() && std::chrono::steady_clock::now() < deadline; round++) {
+    for (int round = 0; round < kRounds && !to_ask.empty() && !has_passed(deadline); round++) {
         // A process may leave even a single supervisor for a new one, and be back before that one is asked.
         if (listing == Listing::once || round > 0 || to_ask.size() > 1)
             std::ranges::copy(supervised_processes(), std::back_inserter(expected));
-        for (auto& job : list_jobs(to_ask, loop, deadline, request)) {
+        for (auto& job : list_jobs(to_ask, deadline, request)) {
             for (const auto& placed : job.processes)
                 rows.try_emplace(placed.pid, PsRow{.placed = placed,
                                                    .protection = job.protection_of(placed.pid),

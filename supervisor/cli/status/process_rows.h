@@ -33,10 +33,8 @@ struct Survey {
     PsRows rows;
     std::vector<JobListing> listings;  // One for each supervisor. Each that has a row has the identity of a job.
 };
-Survey survey_jobs(Loop&, Listing, JobRequest);
-inline PsRows collect_rows(Loop& loop, Listing listing = Listing::once) {
-    return survey_jobs(loop, listing, JobRequest::identify).rows;
-}
+Survey survey_jobs(Listing, JobRequest);
+inline PsRows collect_rows(Listing listing = Listing::once) { return survey_jobs(listing, JobRequest::identify).rows; }
 void add_command_lines(PsRows&);
 // It takes 10 ms if one is stopped.
 void mark_stopped(PsRows&);

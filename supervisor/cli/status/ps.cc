@@ -1,12 +1,10 @@
-#include "supervisor/cli/status/ps.h"
-
 #include <algorithm>
 
 #include "policy/files/policy_files.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
-#include "supervisor/base/os/output.h"
+#include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/status/process_rows.h"
 #include "supervisor/cli/status/protection_text.h"
 
@@ -48,16 +46,15 @@ void warn_of_policy() {
 
 }  // namespace
 
-int ps_main(const PsOptions& options) {
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) return exit_status_after(loop.error());
+Status run_command(const PsOptions& options) {
+    if (options.lists_guests) return list_guests(options);
     warn_of_policy();
     raise_limit_of_files();  // All supervisors are asked at once.
-    auto rows = collect_rows(**loop);
+    auto rows = collect_rows();
     mark_stopped(rows);
     if (options.json || options.wide) add_command_lines(rows);
     options.json ? fmt::print("{}", json_of(rows).lines()) : print_table(rows, options.wide);
-    return 0;
+    return {};
 }
 
 }  // namespace omx

@@ -1,4 +1,3 @@
-#include <sys/syscall.h>
 
 #include <algorithm>
 #include <climits>
@@ -10,12 +9,11 @@
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/json.h"
 #include "protocol/base/monotonic.h"
+#include "protocol/base/pidfd.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
-#include "supervisor/base/os/output.h"
-#include "supervisor/cli/run/tools.h"
-#include "supervisor/cli/status/background_command.h"
-#include "supervisor/cli/status/commands.h"
+#include "supervisor/cli/run/commands.h"
+#include "supervisor/cli/service/spawn.h"
 #include "supervisor/cli/status/screen.h"
 
 namespace omx {
@@ -52,11 +50,9 @@ int signal_named(std::string text) {
     return 0;
 }
 
-TopSample take_sample(Loop& loop) {
-    TopSample sample{nodes_of_cluster().value_or(std::vector<NodeRow>()),
-                     collect_rows(loop, Listing::repeated),
-                     {},
-                     monotonic_seconds()};
+TopSample take_sample() {
+    TopSample sample{
+        nodes_of_cluster().value_or(std::vector<NodeRow>()), collect_rows(Listing::repeated), {}, monotonic_seconds()};
     mark_stopped(sample.processes);
     add_command_lines(sample.processes);
     sort_nodes(sample.nodes);
@@ -80,7 +76,7 @@ std::vector<TopLine> wrapped(const Lines& text, size_t width) {
 // The keys and dialogues of the full-screen view.
 class TopSession {
 public:
-    TopSession(Loop& loop, const Screen& screen, TopView view) : loop_(loop), screen_(screen), view_(std::move(view)) {}
+    TopSession(const Screen& screen, TopView view) : screen_(screen), view_(std::move(view)) {}
 
     void run() {
         constexpr double kWhileRunningS = 0.05;
@@ -98,7 +94,7 @@ private:
     void refresh() {
         constexpr double kRestPerWork = 120, kShortestS = 1, kLongestS = 10;
         auto before = std::clock();
-        view_.update(take_sample(loop_));
+        view_.update(take_sample());
         double used_s = static_cast<double>(std::clock() - before) / CLOCKS_PER_SEC;
         next_sample_ = monotonic_seconds() + std::clamp(used_s * kRestPerWork, kShortestS, kLongestS);
     }
@@ -134,7 +130,7 @@ private:
         if (key == 'h' || key == 'b') start({"migrate", pid, key == 'h' ? "home" : "balance"});
         if (key == 'l') start({process.locked ? "unlock" : "lock", pid});
         if (key == 'w') start({"why", pid});
-        if (key == 'x') send_signal(process.pid);
+        if (key == 'x') ask_for_signal(process.pid);
         if (key != 'm') return;
         const auto* node = view_.node();
         auto place = ask(fmt::format("Migrate {} to", pid), node && !node->is_home ? node->name : "home");
@@ -144,13 +140,13 @@ private:
     }
 
     // The pid could be another process's by the time that the question is answered.
-    void send_signal(HomePid pid) {
-        UniqueFd process(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
+    void ask_for_signal(HomePid pid) {
+        const auto process = open_pidfd(pid.value);
         auto answer = ask(fmt::format("Send {} the signal", pid.value), "TERM");
         if (answer.empty()) return;
         if (int signal = signal_named(answer); signal == 0)
             message_ = fmt::format("'{}' is no signal; give a name such as TERM, or a number", printable(answer));
-        else if (syscall(SYS_pidfd_send_signal, process.get(), signal, nullptr, 0) != 0)
+        else if (!send_signal(process.get(), signal))
             message_ = fmt::format("can't signal {}: {}", pid.value, process ? std::strerror(errno) : "it has ended");
         next_sample_ = 0;
     }
@@ -176,27 +172,30 @@ private:
         }
     }
 
-    void start(const Lines& words) {
-        auto command = BackgroundCommand::start(words);
-        message_ = command ? fmt::format("omxsup {} {} ...", words[0], words[1]) : command.error().what;
+    // It runs beside the view, so that a long move does not freeze the screen.
+    void start(Lines words) {
+        words.insert(words.begin(), "omxsup");
+        auto command = CapturedCommand::start({.words = words, .program = "/proc/self/exe"});
+        message_ = command ? fmt::format("omxsup {} {} ...", words[1], words[2]) : command.error().what;
         if (command) running_.push_back(std::move(*command));
     }
 
-    bool has_finished(const BackgroundCommand& command) {
-        auto output = command.take_output();
-        if (!output) return false;
-        std::erase_if(*output, [](auto& line) { return line.starts_with("omxsup: waiting for"); });
-        bool is_short = output->size() == 1 && output->front().size() <= screen_.width();
-        message_ = is_short ? output->front() : "";
-        if (!is_short && !output->empty()) page(*output);
+    bool has_finished(const CapturedCommand& command) {
+        const auto outcome = command.take_outcome(false);
+        if (!outcome) return false;
+        auto output = split(outcome->output);
+        for (auto& line : output) line = printable(line);
+        std::erase_if(output, [](auto& line) { return line.starts_with("omxsup: waiting for"); });
+        bool is_short = output.size() == 1 && output.front().size() <= screen_.width();
+        message_ = is_short ? output.front() : "";
+        if (!is_short && !output.empty()) page(output);
         next_sample_ = 0;
         return true;
     }
 
-    Loop& loop_;
     const Screen& screen_;
     TopView view_;
-    std::vector<BackgroundCommand> running_;
+    std::vector<CapturedCommand> running_;
     std::string message_;
     double next_sample_ = 0;
 };
@@ -209,31 +208,29 @@ void print_json(TopSample sample) {
     fmt::print("{}", json.lines());
 }
 
-void print_once(Loop& loop, TopView view) {
-    view.update(take_sample(loop));
+void print_once(TopView view) {
+    view.update(take_sample());
     if (view.process()) {
         std::this_thread::sleep_for(std::chrono::milliseconds(500));  // A rate needs two samples.
-        view.update(take_sample(loop));
+        view.update(take_sample());
     }
     for (const auto& line : view.lines(80, 0)) fmt::print("{}\n", line.text);
 }
 
 }  // namespace
 
-int top_main(const TopOptions& options) {
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) return exit_status_after(loop.error());
+Status run_command(const TopOptions& options) {
     raise_limit_of_files();
     TopView view;
     view.sort_by(options.sort);
     view.filter(options.filter);
     if (options.json)
-        print_json(take_sample(**loop));
+        print_json(take_sample());
     else if (auto screen = options.once ? nullptr : Screen::open())
-        TopSession(**loop, *screen, view).run();
+        TopSession(*screen, view).run();
     else
-        print_once(**loop, view);
-    return 0;
+        print_once(view);
+    return {};
 }
 
 }  // namespace omx

@@ -4,7 +4,7 @@
 #include <set>
 
 #include "protocol/base/words.h"
-#include "supervisor/cli/run/tools.h"
+#include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/status/protection_text.h"
 
 namespace omx {

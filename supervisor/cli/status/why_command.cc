@@ -2,10 +2,9 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/json.h"
-#include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/run/run.h"
-#include "supervisor/cli/status/commands.h"
 #include "supervisor/cli/status/protection_text.h"
 #include "supervisor/links/control/asking.h"
 
@@ -101,14 +100,10 @@ void print_text(const Answer& answer) {
 
 }  // namespace
 
-int why_main(const WhyOptions& options) {
-    auto answer = find_out(HomePid(options.pid));
-    if (!answer) {
-        print_to_stderr("omxsup: {}\n", answer.error().what);
-        return kExitOurFailure;
-    }
-    options.json ? print_json(*answer) : print_text(*answer);
-    return 0;
+Status run_command(const WhyOptions& options) {
+    const auto answer = OMX_VALUE(find_out(HomePid(options.pid)));
+    options.json ? print_json(answer) : print_text(answer);
+    return {};
 }
 
 }  // namespace omx

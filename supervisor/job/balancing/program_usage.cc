@@ -2,13 +2,14 @@
 
 #include <sys/stat.h>
 
-#include <sstream>
+#include <ranges>
 
 #include "loader/dump/held_files.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/words.h"
 #include "supervisor/process/records/deputies.h"
 #include "supervisor/process/records/program_traits.h"
 
@@ -16,10 +17,8 @@ namespace omx {
 std::string program_key(HomePid pid, const std::string& path) {
     constexpr size_t kMaxWordBytes = 256;
     if (!is_interpreter(path)) return path;
-    std::istringstream words(read_unless_locked(HomeTid(pid.value), "cmdline"));
-    std::string word;
-    std::getline(words, word, '\0');
-    while (std::getline(words, word, '\0')) {
+    auto words = split(read_unless_locked(HomeTid(pid.value), "cmdline"), '\0');
+    for (auto& word : words | std::views::drop(1)) {
         if (word.starts_with('-') && !word.starts_with("--file=")) continue;
         word.resize(std::min(word.size(), kMaxWordBytes));
         // Keys are saved, and a script on the command line may hold a password.
@@ -32,9 +31,8 @@ std::string program_key(HomePid pid, const std::string& path) {
 }
 
 uint64_t shape_of_arguments(HomePid pid) {
-    std::istringstream words(read_unless_locked(HomeTid(pid.value), "cmdline"));
     std::string shape;
-    for (std::string word; std::getline(words, word, '\0');)
+    for (const auto& word : split(read_unless_locked(HomeTid(pid.value), "cmdline"), '\0'))
         shape += word.find_first_of("0123456789./") == std::string::npos ? word + " " : "* ";
     return std::hash<std::string>()(shape);
 }
@@ -63,11 +61,8 @@ bool is_system_tool(const std::string& path) {
 
 IoCounters IoCounters::of(HomePid pid) {
     auto text = read_unless_locked(HomeTid(pid.value), "io");
-    auto field = [&](std::string_view name) {
-        auto at = text.find(name);
-        return at == std::string::npos ? 0 : std::strtod(text.c_str() + at + name.size(), nullptr);
-    };
-    return {field("syscr:"), field("syscw:"), field("rchar:") + field("wchar:")};
+    auto field = [&](std::string_view name) { return static_cast<double>(field_number(text, name).value_or(0)); };
+    return {field("syscr"), field("syscw"), field("rchar") + field("wchar")};
 }
 
 double round_trips_for(HomePid pid, double reads, double writes) {

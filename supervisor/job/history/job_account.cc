@@ -1,14 +1,13 @@
 #include "supervisor/job/history/job_account.h"
 
-#include <poll.h>
 #include <sys/ioctl.h>
-#include <sys/syscall.h>
 
 #include <algorithm>
 
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
+#include "protocol/base/pidfd.h"
 #include "protocol/security/hex.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/os/home_clocks.h"
@@ -23,17 +22,12 @@
 namespace omx {
 namespace {
 
-bool has_exited(const UniqueFd& pidfd) {
-    pollfd ended{pidfd.get(), POLLIN, 0};
-    return !pidfd || poll(&ended, 1, 0) > 0;
-}
-
 // For a process that has exited untraced. /proc tells it until the parent has waited, and Linux 6.15 afterwards.
 std::optional<int> untraced_wait_status(HomePid pid, const UniqueFd& pidfd) {
     constexpr int kWaitChannelField = 35, kExitCodeField = 52;
     TaskStat stat(read_unless_locked(HomeTid(pid.value), "stat"));
     // The kernel hides both fields from a reader that may not trace the process.
-    bool is_zombie = syscall(SYS_pidfd_send_signal, pidfd.get(), 0, nullptr, 0) == 0;
+    bool is_zombie = send_signal(pidfd.get(), 0);
     if (is_zombie && stat[kWaitChannelField]) return static_cast<int>(stat[kExitCodeField]);
     constexpr uint64_t kExitInfo = 1 << 3;
     struct {
@@ -68,7 +62,7 @@ JobAccount::JobAccount(const JobSetup& setup, Control& control, ProcessTable& ta
       policy_(policy),
       stays_(stays),
       is_waiting_(std::move(is_waiting)) {
-    if (setup.founds_job) command_.reset(static_cast<int>(syscall(SYS_pidfd_open, setup.identity.pid.value, 0)));
+    if (setup.founds_job) command_ = open_pidfd(setup.identity.pid.value);
 }
 
 // An example is the `tee` of `omxsup run ... > >(tee log)`, which the job's SIGTERM handlers may still need.
@@ -105,7 +99,7 @@ void JobAccount::record() {
     if (!setup_.founds_job || setup_.is_trial || !history || !keeps_job_history(policy_.rules().policy)) return;
     const auto& summary = stays_.close();
     auto job = JobRecord::of(setup_.identity, report_.tally());
-    if (!job.wait_status && has_exited(command_)) {
+    if (!job.wait_status && await_exit(command_.get(), Deadline())) {
         job.wait_status = untraced_wait_status(setup_.identity.pid, command_);
     } else if (!job.wait_status) {
         job.is_partial = true;

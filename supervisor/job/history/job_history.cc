@@ -8,7 +8,7 @@
 #include <csignal>
 
 #include "loader/os/local_files.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/waiting.h"
 #include "protocol/transport/link.h"
 #include "supervisor/base/os/output.h"
 #include "supervisor/links/control/control_socket.h"
@@ -17,7 +17,6 @@ namespace omx {
 namespace {
 
 constexpr size_t kTimeDigits = 13;
-constexpr std::string_view kUnfinishedSuffix = ".new";
 
 bool is_name_of_record(const std::string& name) {
     return name.find_first_not_of("0123456789") == kTimeDigits && name[kTimeDigits] == '-';
@@ -33,13 +32,10 @@ std::string writer_prefix() { return fmt::format("omxsup-history/{}/", geteuid()
 
 // A connection that is never accepted ends when the listener exits.
 void await_writers() {
-    constexpr double kPatienceS = 2;
-    double deadline = monotonic_seconds() + kPatienceS;
+    const auto deadline = deadline_in(std::chrono::seconds(2));
     for (const auto& name : abstract_names(writer_prefix())) {
         auto writer = abstract_socket(name, connect);
-        if (!writer || peer_uid(writer->get()).value_or(geteuid() + 1) != geteuid()) continue;
-        pollfd ended{writer->get(), POLLIN, 0};
-        poll(&ended, 1, static_cast<int>(std::max(0.0, deadline - monotonic_seconds()) * 1000));
+        if (writer && peer_uid(writer->get()) == geteuid()) await_events(writer->get(), POLLIN, deadline);
     }
 }
 
@@ -102,21 +98,12 @@ Status JobHistory::add(const JobRecord& job) const {
     for (size_t i = 0; i + kMaxJobs <= names.size(); i++) unlink((directory_ / names[i]).c_str());
     auto path =
         directory_ / fmt::format("{:0{}}-{}", job.identity.started_ms + job.elapsed_ms, kTimeDigits, job.identity.id);
-    auto unfinished = path.string().append(kUnfinishedSuffix), failure = "can't write " + path.string();
-    int file = open(unfinished.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR);
-    if (file < 0) return fail_errno(failure);
-    auto written = write_text(file, format_job_record(job), failure);
-    // NFS reports a full disk only at the close.
-    if (close(file) < 0 && written) written = fail_errno(failure);
-    if (written && rename(unfinished.c_str(), path.c_str()) < 0) written = fail_errno(failure);
-    if (!written) unlink(unfinished.c_str());
-    return written;
+    return replace_file(path, format_job_record(job), "can't write " + path.string());
 }
 
 void JobHistory::add_without_waiting(const JobRecord& job) const {
     if (is_local_path(directory_)) return void(add(job));
-    auto sign = abstract_socket(writer_prefix() + job.identity.id, bind).value_or(UniqueFd());
-    listen(sign.get(), SOMAXCONN);
+    auto sign = abstract_listener(writer_prefix() + job.identity.id).value_or(UniqueFd());
     if (fork() != 0) return;
     // A server that never answers must not keep the job's links and pipes open.
     dup2(sign.get(), STDIN_FILENO);
@@ -133,7 +120,7 @@ JobHistory::Records JobHistory::read() const {
     if (access(directory_.c_str(), R_OK | X_OK) != 0 && errno != ENOENT)
         all.problems.push_back(printable(fail_errno("can't read " + directory_.string()).error().what));
     for (const auto& name : file_names()) {
-        if (name.ends_with(kUnfinishedSuffix)) continue;
+        if (name.ends_with(kDraftSuffix)) continue;
         auto job = read_record(directory_ / name);
         if (!job)
             all.problems.push_back(printable(fmt::format("{} {}", (directory_ / name).string(), job.error().what)));

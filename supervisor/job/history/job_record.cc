@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <charconv>
 #include <climits>
 
 #include "protocol/base/words.h"
@@ -13,21 +12,14 @@ namespace {
 
 constexpr std::string_view kRecordHead = "omxsup job ", kRecordVersion = "1", kRecordEnd = "end";
 
-// Splits off what precedes the first separator.
-std::string_view take_until(std::string_view& text, char separator) {
-    auto part = text.substr(0, text.find(separator));
-    text.remove_prefix(std::min(text.size(), part.size() + 1));
-    return part;
-}
-
 std::string_view take_record_line(std::string_view& text) {
     auto line = take_until(text, '\n');
     return line.ends_with('\r') ? line.substr(0, line.size() - 1) : line;
 }
 
 bool read_number(std::string_view text, uint64_t& number, uint64_t most = uint64_t{1} << 53) {
-    auto [end, error] = std::from_chars(text.begin(), text.end(), number);
-    return error == std::errc() && end == text.end() && number <= most;
+    number = parse_number<uint64_t>(text).value_or(UINT64_MAX);
+    return number <= most;
 }
 
 auto texts_of(auto& job) {

@@ -64,9 +64,9 @@ std::optional<PlacedFrame> row_of(HomePid pid, const JobListing& job) {
 }
 
 // About: pages of files count, which don't travel, and some pages travel twice. 0: nobody sees a line for which it is needed.
-uint64_t bytes_to_travel(HomePid pid, pid_t supervisor, Loop& loop) {
+uint64_t bytes_to_travel(HomePid pid, pid_t supervisor) {
     if (!isatty(STDERR_FILENO)) return 0;
-    return row_of(pid, list_jobs({supervisor}, loop).front()).value_or(PlacedFrame{}).resident_bytes;
+    return row_of(pid, list_jobs({supervisor}).front()).value_or(PlacedFrame{}).resident_bytes;
 }
 
 // The last answer to a request. Meanwhile it shows progress on a terminal, and says anywhere what a stalled request waits for.
@@ -120,10 +120,9 @@ std::optional<pid_t> job_of(HomePid pid) {
     if (auto tracer = supervisor_of(pid)) return tracer;
     std::vector<HomePid> line{pid};                // of its ancestors
     while (auto parent = TaskStatus(line.back()).number("PPid").value_or(0)) line.emplace_back(static_cast<pid_t>(parent));
-    auto loop = Loop::make(LoopKind::epoll);
     std::optional<pid_t> silent;
-    for (auto supervisor : loop ? find_supervisors(line) : std::vector<pid_t>()) {
-        auto peer = reach_supervisor(supervisor, **loop);
+    for (auto supervisor : find_supervisors(line)) {
+        auto peer = reach_supervisor(supervisor);
         if (!peer || !may_speak_for(peer->user, pid)) continue;
         peer->link->send(FrameType::ask, 0, AskFrame{.wish = Wish::whose, .pid = pid});
         auto frame = peer->link->receive_wait(kAnswerMs);
@@ -137,9 +136,8 @@ std::optional<pid_t> job_of(HomePid pid) {
 static Result<StandingInJob> look_up_once(HomePid pid) {
     auto in_none = missed(fmt::format("process {0} is in no job of omxsup: `omxsup attach {0}` hands it to the balancer", pid.value));
     auto supervisor = job_of(pid);
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!supervisor || !loop) return in_none;
-    auto job = std::move(list_jobs({*supervisor}, **loop).front());
+    if (!supervisor) return in_none;
+    auto job = std::move(list_jobs({*supervisor}).front());
     auto its = row_of(pid, job);
     if (!its) return job.silent ? fail(fmt::format("process {}: {}", pid.value, why_silent(*supervisor))) : in_none;
     auto whose = ask_to_move(pid, Wish::whose);
@@ -191,13 +189,11 @@ static Result<MovedFrame> ask_once(HomePid pid, Wish wish, const std::string& pl
     if (!TaskStatus(pid).exists()) return fail(fmt::format("there is no process {}", pid.value));
     auto supervisor = job_of(pid);
     if (!supervisor) return missed(fmt::format("process {} is in no job of omxsup", pid.value));
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) return std::unexpected(loop.error());
-    auto peer = reach_supervisor(*supervisor, **loop);
+    auto peer = reach_supervisor(*supervisor);
     if (!peer) return missed(peer.error().what);
     if (!may_speak_for(peer->user, pid))
         return fail(fmt::format("process {}: its supervisor {} belongs to another user", pid.value, *supervisor));
-    Progress progress(wish == Wish::steer ? 0 : bytes_to_travel(pid, *supervisor, **loop));
+    Progress progress(wish == Wish::steer ? 0 : bytes_to_travel(pid, *supervisor));
     peer->link->send(FrameType::ask, 0, AskFrame{.wish = wish, .pid = pid, .place = place, .by_balancer = by_balancer});
     auto moved = await_outcome(*peer->link, pid, *supervisor, progress, carried);
     if (carried) carried->commit();

@@ -1,7 +1,6 @@
 #include "supervisor/links/control/control_client.h"
 
 #include <algorithm>
-#include <deque>
 #include <set>
 
 #include "loader/os/task_status.h"
@@ -15,76 +14,77 @@ namespace {
 // One supervisor's answer, as it arrives.
 class ListRequest {
 public:
-    ListRequest(SupervisorPeer peer, JobListing& listing, Loop& loop, JobRequest request)
-        : peer_(std::move(peer)), listing_(listing), loop_(loop) {
+    ListRequest(SupervisorPeer peer, JobListing& listing, JobRequest request)
+        : link_(std::move(peer.link)), listing_(listing) {
         listing_.silent = true;
-        listing_.user = peer_.user;
+        listing_.user = peer.user;
         AskFrame ask{.pid = HomePid(std::to_underlying(request)), .place = std::string(checkpoint::kAsksForStatus)};
-        peer_.link->send(FrameType::ask, 0, ask);
-        loop_.watch_readable(peer_.link->fd(), [this] { on_readable(); });
+        link_->send(FrameType::ask, 0, ask);
     }
-    ~ListRequest() { loop_.unwatch_readable(peer_.link->fd()); }
-    ListRequest(const ListRequest&) = delete;
-    ListRequest& operator=(const ListRequest&) = delete;
+    [[nodiscard]] pollfd awaited() const { return {link_->fd(), POLLIN, 0}; }
 
-    [[nodiscard]] bool is_open() const { return listing_.silent; }
+    // Takes only what has arrived, so that a peer that never stops sending can't outlast the deadline. False at the
+    // end.
+    bool receive() {
+        do {
+            auto received = link_->receive();
+            auto frame = received.value_or(std::nullopt);
+            if (received && !frame) return true;
+            listing_.silent = frame && take(*frame);
+        } while (listing_.silent && link_->has_buffered_frame());
+        if (!listing_.silent) listing_.answered_at = monotonic_seconds();
+        return listing_.silent;
+    }
 
 private:
-    // Takes only what has arrived, so that a peer that never stops sending can't outlast the deadline.
-    void on_readable() {
-        do {
-            auto received = peer_.link->receive();
-            auto frame = received.value_or(std::nullopt);
-            if (received && !frame) return;
-            if (frame && frame->type == FrameType::checkpoint) {
-                auto status = checkpoint::StatusFrame::decode(frame->body);
-                if (status && may_speak_for(peer_.user, status->pid)) listing_.protection[status->pid] = *status;
-                continue;
-            }
-            if (frame && frame->type == FrameType::library) {
-                listing_.job = from_bytes<JobStatus>(frame->body).value_or(JobStatus());
-                continue;
-            }
-            if (!frame || frame->type != FrameType::placed) {
-                listing_.silent = false;
-                listing_.answered_at = monotonic_seconds();
-                return loop_.unwatch_readable(peer_.link->fd());
-            }
-            auto row = PlacedFrame::decode(frame->body);
-            if (row && may_speak_for(peer_.user, row->pid) && seen_.insert(row->pid).second)
+    bool take(const Frame& frame) {
+        if (frame.type == FrameType::checkpoint) {
+            auto status = checkpoint::StatusFrame::decode(frame.body);
+            if (status && may_speak_for(listing_.user, status->pid)) listing_.protection[status->pid] = *status;
+        } else if (frame.type == FrameType::library) {
+            listing_.job = from_bytes<JobStatus>(frame.body).value_or(JobStatus());
+        } else if (frame.type == FrameType::placed) {
+            auto row = PlacedFrame::decode(frame.body);
+            if (row && may_speak_for(listing_.user, row->pid) && seen_.insert(row->pid).second)
                 listing_.processes.push_back(std::move(*row));
-        } while (peer_.link->has_buffered_frame());
+        } else {
+            return false;
+        }
+        return true;
     }
 
-    SupervisorPeer peer_;
+    std::unique_ptr<Link> link_;
     JobListing& listing_;
-    Loop& loop_;
     std::set<HomePid> seen_;
 };
 
 }  // namespace
 
-Result<SupervisorPeer> reach_supervisor(pid_t supervisor, Loop& loop) {
+Result<SupervisorPeer> reach_supervisor(pid_t supervisor) {
     auto connection = connect_to_supervisor(supervisor);
     if (!connection) return std::unexpected(connection.error());
-    return SupervisorPeer{std::make_unique<Link>(plain_channel(std::move(connection->socket)), loop), connection->user};
+    return SupervisorPeer{std::make_unique<Link>(plain_channel(std::move(connection->socket)), Loop::none()),
+                          connection->user};
 }
 
-std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Loop& loop,
-                                  std::chrono::steady_clock::time_point deadline, JobRequest request) {
-    using std::chrono::steady_clock;
+std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Deadline deadline, JobRequest request) {
     std::vector<JobListing> listings(supervisors.size());
-    std::deque<ListRequest> requests;
+    std::vector<ListRequest> requests;
     for (size_t i = 0; i < supervisors.size(); i++) {
         listings[i].supervisor = supervisors[i];
-        if (auto peer = reach_supervisor(supervisors[i], loop))
-            requests.emplace_back(std::move(*peer), listings[i], loop, request);
+        if (auto peer = reach_supervisor(supervisors[i]))
+            requests.emplace_back(std::move(*peer), listings[i], request);
         else
             listings[i].silent = peer.error().code == EAGAIN;
     }
-    while (std::ranges::any_of(requests, &ListRequest::is_open)) {
-        auto left = std::chrono::ceil<std::chrono::microseconds>(deadline - steady_clock::now()).count();
-        if (left <= 0 || !loop.run_once(left)) break;
+    std::vector<pollfd> awaited(requests.size());
+    std::ranges::transform(requests, awaited.begin(), &ListRequest::awaited);
+    for (auto open = requests.size(); open > 0 && !has_passed(deadline) && await_events(awaited, deadline);) {
+        for (size_t i = 0; i < requests.size(); i++) {
+            if (!awaited[i].revents || requests[i].receive()) continue;
+            awaited[i].fd = -1;
+            open--;
+        }
     }
     return listings;
 }

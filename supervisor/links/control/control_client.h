@@ -1,6 +1,7 @@
 // A command's side of a supervisor's control socket: reaching it, and listing the processes of jobs.
 #pragma once
 #include <map>
+#include "protocol/base/waiting.h"
 #include "protocol/recovery/messages.h"
 #include "protocol/transport/link.h"
 #include "supervisor/links/control/job_status.h"
@@ -13,7 +14,7 @@ struct SupervisorPeer {
     std::unique_ptr<Link> link;
     uid_t user = 0;
 };
-Result<SupervisorPeer> reach_supervisor(pid_t supervisor, Loop& loop);
+Result<SupervisorPeer> reach_supervisor(pid_t supervisor);
 
 struct JobListing {
     pid_t supervisor = 0;
@@ -31,9 +32,7 @@ struct JobListing {
 };
 // Asks all at once and waits until the deadline. There is one listing for each, which is empty if that supervisor
 // has exited or refuses.
-std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Loop& loop,
-                                  std::chrono::steady_clock::time_point deadline = std::chrono::steady_clock::now() +
-                                                                                   kListingPatience,
+std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Deadline = deadline_in(kListingPatience),
                                   JobRequest = JobRequest::none);
 
 // What the kernel shows of why a supervisor does not get on, and the remedy if there is one.

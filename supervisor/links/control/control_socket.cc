@@ -1,7 +1,6 @@
 #include "supervisor/links/control/control_socket.h"
 
 #include <sys/socket.h>
-#include <sys/un.h>
 
 #include <algorithm>
 #include <charconv>
@@ -11,6 +10,7 @@
 
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/words.h"
 
 namespace omx {
 namespace {
@@ -21,9 +21,7 @@ constexpr std::string_view kPrefix = "omxsup/";
 Result<ControlConnection> connect_by_name(const std::string& name, pid_t supervisor) {
     auto socket = abstract_socket(name, connect);
     if (!socket) return std::unexpected(socket.error());
-    ucred peer{};
-    socklen_t size = sizeof peer;
-    if (getsockopt(socket->get(), SOL_SOCKET, SO_PEERCRED, &peer, &size) < 0) return fail_errno(name);
+    const auto peer = OMX_VALUE(peer_credentials(socket->get()));
     auto users = users_of(HomePid(supervisor));
     if (peer.pid != supervisor || !users || peer.uid != users->effective)
         return fail(fmt::format("its socket name {} is taken by process {} of user {}", name, peer.pid, peer.uid));
@@ -32,20 +30,10 @@ Result<ControlConnection> connect_by_name(const std::string& name, pid_t supervi
 
 }  // namespace
 
-Result<UniqueFd> abstract_socket(const std::string& name, int (*attach)(int, const sockaddr*, socklen_t)) {
-    sockaddr_un address{.sun_family = AF_UNIX, .sun_path = {}};
-    auto length = name.copy(address.sun_path + 1, sizeof address.sun_path - 1);
-    auto size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + 1 + length);
-    UniqueFd socket(::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
-    if (!socket || attach(socket.get(), reinterpret_cast<const sockaddr*>(&address), size) < 0) return fail_errno(name);
-    return socket;
-}
-
 std::set<std::string> abstract_names(std::string_view prefix) {
     std::set<std::string> names;  // Each accepted connection repeats its listener's name.
-    std::istringstream sockets(read_proc_file("/proc/net/unix"));
     auto marker = fmt::format(" @{}", prefix);
-    for (std::string line; std::getline(sockets, line);)
+    for (const auto& line : split(read_proc_file("/proc/net/unix")))
         if (auto at = line.find(marker); at != std::string::npos) names.insert(line.substr(at + 2));
     return names;
 }

@@ -7,7 +7,6 @@
 //
 // If a name is taken, the supervisor appends a dash and a random number to it.
 #pragma once
-#include <sys/socket.h>
 #include <sys/types.h>
 
 #include <optional>
@@ -15,14 +14,12 @@
 #include <span>
 #include <vector>
 
-#include "protocol/base/result.h"
 #include "protocol/base/types.h"
-#include "protocol/base/unique_fd.h"
+#include "protocol/base/unix_socket.h"
 
 namespace omx {
 
-// A non-blocking socket. `attach` is bind or connect.
-Result<UniqueFd> abstract_socket(const std::string& name, int (*attach)(int, const sockaddr*, socklen_t));
+// Those that are bound in this network namespace.
 std::set<std::string> abstract_names(std::string_view prefix);
 
 // A non-blocking socket with the first name above for this process, or with the second for `resident`.

@@ -16,9 +16,7 @@ std::string lock_name(HomePid pid) { return fmt::format("{}{}", kLockPrefix, pid
 // A holder without a pid is in another PID namespace, and means another process.
 UniqueFd connect_to_holder(HomePid pid) {
     auto socket = abstract_socket(lock_name(pid), connect).value_or(UniqueFd());
-    ucred holder{};
-    socklen_t size = sizeof holder;
-    if (!socket || getsockopt(socket.get(), SOL_SOCKET, SO_PEERCRED, &holder, &size) < 0) return {};
+    const auto holder = peer_credentials(socket.get()).value_or(ucred{});
     if (holder.pid == 0 || holder.pid == getpid() || !may_speak_for(holder.uid, pid)) return {};
     return socket;
 }
@@ -26,11 +24,10 @@ UniqueFd connect_to_holder(HomePid pid) {
 }  // namespace
 
 Result<UniqueFd> lock_handover(HomePid pid) {
-    auto lock = abstract_socket(lock_name(pid), bind);
+    auto lock = abstract_listener(lock_name(pid));
     if (!lock && connect_to_holder(pid)) return fail(kChangesSupervisor);
-    if (!lock) lock = abstract_socket(lock_name(pid), bind);  // It may have been released just now.
-    if (!lock || listen(lock->get(), SOMAXCONN) < 0) return UniqueFd();
-    return lock;
+    if (!lock) lock = abstract_listener(lock_name(pid));  // It may have been released just now.
+    return std::move(lock).value_or(UniqueFd());
 }
 
 bool await_handover(HomePid pid, std::chrono::steady_clock::time_point deadline) {

@@ -1,11 +1,11 @@
 #include "supervisor/links/control/job_inheritance.h"
 
 #include <poll.h>
-#include <sys/mman.h>
 
 #include <charconv>
 
 #include "policy/files/policy_files.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "supervisor/base/options/reasons.h"
@@ -29,11 +29,8 @@ void send_part(int socket, Part part, int descriptor) {
 }
 
 std::optional<JobStanding> read_standing(const UniqueFd& file) {
-    constexpr off_t kMaxBytes = 16 << 20;
-    auto size = lseek(file.get(), 0, SEEK_END);
-    if (size < 0 || size > kMaxBytes) return std::nullopt;
-    Bytes bytes(static_cast<size_t>(size));
-    return pread(file.get(), bytes.data(), bytes.size(), 0) == size ? from_bytes<JobStanding>(bytes) : std::nullopt;
+    constexpr size_t kMaxBytes = 16 << 20;
+    return from_bytes<JobStanding>(read_memory_file(file.get(), kMaxBytes).value_or(Bytes()));
 }
 
 // The new supervisor has the caller's rights, so another user must not choose whom it trusts, or where it writes.
@@ -63,23 +60,20 @@ std::optional<HomePid> asks_for_inheritance(std::string_view request) {
 }
 
 void send_inheritance(int socket, const JobStanding& standing, const std::array<int, 4>& descriptors) {
-    auto bytes = to_bytes(standing);
-    UniqueFd file(memfd_create("omxsup-standing", MFD_CLOEXEC));
-    if (!file || write(file.get(), bytes.data(), bytes.size()) != std::ssize(bytes)) return;
+    const auto file = make_memory_file("omxsup-standing", to_bytes(standing));
+    if (!file) return;
     auto part = std::to_underlying(Part::messages);
     for (int descriptor : descriptors) {
         if (descriptor >= 0) send_part(socket, Part{part}, descriptor);
         part++;
     }
-    send_part(socket, Part::standing, file.get());
+    send_part(socket, Part::standing, file->get());
 }
 
 void send_no_inheritance(int socket) { send_part(socket, Part::unknown_process, -1); }
 
 Result<std::optional<JobInheritance>> ask_for_inheritance(pid_t supervisor, HomePid pid) {
-    auto loop = Loop::make(LoopKind::epoll);
-    if (!loop) return std::unexpected(loop.error());
-    auto peer = reach_supervisor(supervisor, **loop);
+    auto peer = reach_supervisor(supervisor);
     if (!peer) return std::unexpected(Error{peer.error().what, ESRCH});
     auto request = fmt::format("{}{}", kRequest, pid.value);
     peer->link->send(FrameType::library, 0, View(std::as_bytes(std::span(request))));

@@ -1,6 +1,5 @@
 #include "supervisor/links/control/movers.h"
 
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -8,6 +7,7 @@
 
 #include "policy/files/policy_files.h"
 #include "supervisor/base/slow_io/served_settings.h"
+#include "protocol/base/unix_socket.h"
 
 namespace omx {
 
@@ -25,9 +25,7 @@ std::vector<gid_t> groups_of(int socket, gid_t primary) {
 }  // namespace
 
 Result<Standing> standing_of(int socket) {
-    ucred peer{};
-    socklen_t bytes = sizeof peer;
-    if (getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &bytes) < 0) return fail_errno("SO_PEERCRED");
+    auto peer = OMX_VALUE(peer_credentials(socket));
     if (peer.uid == geteuid() || peer.uid == 0) return Standing::owner;
     auto loaded = current_policy();
     if (!loaded.mistake.empty()) return fail("it is another user's, whose policy file is wrong (`omxsup policy check` tells that user more)");

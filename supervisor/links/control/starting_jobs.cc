@@ -10,18 +10,15 @@ constexpr std::string_view kStartingPrefix = "omxsup-starting/";
 }  // namespace
 
 UniqueFd announce_start(const JobIdentity& job) {
-    auto sign = abstract_socket(fmt::format("{}{}/{}", kStartingPrefix, job.id, job.name), bind).value_or(UniqueFd());
-    listen(sign.get(), SOMAXCONN);
-    return sign;
+    return abstract_listener(fmt::format("{}{}/{}", kStartingPrefix, job.id, job.name)).value_or(UniqueFd());
 }
 
 std::vector<StartingJob> starting_jobs() {
     std::vector<StartingJob> all;
     for (const auto& name : abstract_names(kStartingPrefix)) {
         auto sign = abstract_socket(name, connect);
-        ucred owner{};
-        socklen_t size = sizeof owner;
-        if (!sign || getsockopt(sign->get(), SOL_SOCKET, SO_PEERCRED, &owner, &size) < 0) continue;
+        if (!sign) continue;
+        const auto owner = peer_credentials(sign->get()).value_or(ucred{});
         auto process = KnownProcess::of(HomePid(owner.pid));
         auto slash = name.find('/', kStartingPrefix.size());
         if (!process || slash == std::string::npos || !may_speak_for(owner.uid, process->pid)) continue;

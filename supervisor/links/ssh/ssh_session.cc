@@ -2,10 +2,8 @@
 
 #include <fcntl.h>
 #include <fmt/ranges.h>
-#include <poll.h>
 #include <sys/sendfile.h>
 #include <sys/socket.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 
 #include <array>
@@ -13,9 +11,9 @@
 #include <random>
 
 #include "protocol/base/child_process.h"
+#include "protocol/base/pidfd.h"
 #include "protocol/base/text.h"
 #include "protocol/security/sha256.h"
-#include "protocol/transport/hang_up.h"
 #include "remote/daemon/main/ssh_node.h"
 
 namespace omx {
@@ -190,9 +188,8 @@ std::unexpected<Error> SshSession::ended(const SshLogin& login) {
 void SshSession::end(std::chrono::milliseconds patience) {
     stream_.reset();
     if (pid_ == 0) return;
-    UniqueFd process(static_cast<int>(syscall(SYS_pidfd_open, pid_, 0)));
-    pollfd exited{process.get(), POLLIN, 0};
-    if (poll(&exited, 1, static_cast<int>(patience.count())) != 1) kill(pid_, SIGKILL);
+    if (const auto process = open_pidfd(pid_); !process || !await_exit(process.get(), deadline_in(patience)))
+        kill(pid_, SIGKILL);
     waitpid(std::exchange(pid_, 0), nullptr, 0);
 }
 

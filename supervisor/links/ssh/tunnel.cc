@@ -1,7 +1,6 @@
 #include "supervisor/links/ssh/tunnel.h"
 
 #include <fcntl.h>
-#include <poll.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
 #include <sys/socket.h>
@@ -12,7 +11,7 @@
 #include <deque>
 
 #include "protocol/base/descriptor_io.h"
-#include "protocol/transport/hang_up.h"
+#include "protocol/base/waiting.h"
 #include "protocol/transport/link.h"
 #include "protocol/transport/pump.h"
 #include "protocol/transport/tunnel_address.h"

@@ -6,6 +6,8 @@
 #include <cstring>
 #include <ranges>
 
+#include "protocol/base/words.h"
+
 namespace omx {
 namespace {
 
@@ -18,11 +20,7 @@ constexpr std::array<std::string_view, 3> kOptions{
     " H host ",
     " mca gmca omca pmixmca prtemca "};
 
-std::string_view without_margins(std::string_view text) {
-    constexpr std::string_view kMargin = " \t\r\"";
-    text.remove_prefix(std::min(text.find_first_not_of(kMargin), text.size()));
-    return text.substr(0, text.find_last_not_of(kMargin) + 1);
-}
+std::string_view without_margins(std::string_view text) { return stripped(text, " \t\r\""); }
 
 std::vector<std::string_view> lines_with_settings(std::string_view text) {
     std::vector<std::string_view> lines;
@@ -96,11 +94,9 @@ bool MpiLaunch::add_program(Words words) {
     auto count = parameters_.extract("-n");
     if (words.empty() || !count) return false;
     programs_.push_back(words[0]);
-    std::string_view digits = count.mapped().value;
-    uint16_t ranks = 0;
-    bool is_number = std::from_chars(digits.begin(), digits.end(), ranks).ptr == digits.end();
+    const auto ranks = parse_number<uint16_t>(count.mapped().value).value_or(0);
     ranks_ += ranks;
-    return is_number && ranks > 0;
+    return ranks > 0;
 }
 
 bool MpiLaunch::take_option(Words& words) {

@@ -9,6 +9,7 @@
 #include "loader/image/image_check.h"
 #include "loader/os/cpu.h"
 #include "loader/os/cpu_usage.h"
+#include "protocol/base/words.h"
 #include "protocol/cluster/machine_directory.h"
 #include "protocol/security/hex.h"
 #include "supervisor/base/options/version.h"
@@ -115,13 +116,7 @@ std::array<int64_t, 2> clock_offsets_of(const std::string& process) {
     return offsets;
 }
 
-std::string time_of_save(const SavedJob& job) {
-    time_t seconds = job.machine.realtime_ns / 1'000'000'000;
-    tm local{};
-    std::array<char, 64> when{};
-    if (localtime_r(&seconds, &local)) strftime(when.data(), when.size(), "%F %T", &local);
-    return when.data();
-}
+std::string time_of_save(const SavedJob& job) { return as_local_time(job.machine.realtime_ns / 1'000'000'000); }
 
 uint64_t bytes_in(const PageRuns& runs) {
     uint64_t pages = 0;

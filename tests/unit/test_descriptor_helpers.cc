@@ -1,0 +1,54 @@
+#include <doctest/doctest.h>
+
+#include <filesystem>
+
+#include "protocol/base/descriptor_io.h"
+#include "protocol/base/pidfd.h"
+#include "protocol/base/unix_socket.h"
+#include "protocol/event/watched_fd.h"
+
+using namespace omx;
+
+TEST_CASE("descriptor helpers: a file is replaced whole, or stays and gets no draft beside it") {
+    std::string directory = std::filesystem::temp_directory_path() / "omxsup-replace-XXXXXX";
+    REQUIRE(mkdtemp(directory.data()));
+    const auto path = directory + "/file";
+    REQUIRE(replace_file(path, "old", "failure"));
+    CHECK_FALSE(replace_file(path, "new", "failure", [](int) { return false; }));
+    CHECK(first_line(path) == "old");
+    REQUIRE(replace_file(path, "new", "failure"));
+    CHECK(first_line(path) == "new");
+    CHECK(std::filesystem::remove_all(directory) == 2);
+}
+
+TEST_CASE("descriptor helpers: a memory file is read from its start, unless it is too long") {
+    const Bytes content(5000, std::byte{7});
+    const auto file = make_memory_file("test", content);
+    REQUIRE(file);
+    CHECK(read_memory_file(file->get(), content.size()).value_or(Bytes()) == content);
+    CHECK_FALSE(read_memory_file(file->get(), content.size() - 1));
+}
+
+TEST_CASE("descriptor helpers: an abstract name is taken once, and a late wait still looks") {
+    const auto name = "omxsup-test/" + std::to_string(getpid());
+    const auto listener = abstract_listener(name);
+    REQUIRE(listener);
+    CHECK(abstract_listener(name).error().code == EADDRINUSE);
+    CHECK_FALSE(await_events(listener->get(), POLLIN, Deadline()));
+    const auto client = abstract_socket(name, connect);
+    REQUIRE(client);
+    CHECK(await_events(listener->get(), POLLIN, Deadline()));
+    CHECK(peer_credentials(client->get()).value_or(ucred{}).pid == getpid());
+    CHECK_FALSE(await_exit(open_pidfd(getpid()).get(), Deadline()));
+}
+
+TEST_CASE("descriptor helpers: the peer of a watched descriptor sees its end at once") {
+    auto loop = Loop::make();
+    auto ends = make_socket_pair();
+    REQUIRE((loop && ends));
+    WatchedFd watched(**loop);
+    watched.watch(std::move(ends->first), [] { FAIL("nothing was sent"); });
+    REQUIRE((*loop)->run_once(0));
+    watched.reset();
+    CHECK(has_hung_up(ends->second.get()));
+}
