@@ -27,6 +27,10 @@ enum class Feature : uint32_t {
     containers = 1 << 19,
     open_notes = 1 << 20,
     has_limits = 1 << 17,  // The node's hello ends with its hard limits. It is not in all().
+    // Nor are these, with which a node turns a shortcut off so that its gain can be measured.
+    no_pins = 1 << 21,
+    no_file_snapshots = 1 << 22,
+    no_container_cache = 1 << 23,
 };
 
 struct Features {

@@ -16,7 +16,7 @@ inline const std::vector<std::string> kForegone{"killable-recv", "procmap-query"
                                                  "quiet-clones", "cgroups", "cpu-numbers", "write-behind", "read-ahead",
                                                  "local-pipes", "user-files", "large-mappings", "exec-placement", "direct-access", "remote-memory",
                                                  "peer-links", "compression", "pieces",
-                                                 "checkpoints", "snapshots", "families", "containers"};
+                                                 "checkpoints", "snapshots", "families", "containers", "pins", "file-snapshots", "container-cache"};
 
 // `omxsup migrate` gives these words a meaning of their own, so no node may have them as its name.
 inline bool is_reserved_place(std::string_view name) { return name == "home" || name == "balance"; }

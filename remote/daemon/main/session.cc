@@ -96,6 +96,9 @@ Result<Hello> read_hello(Link& link) {
 Status acceptable(const Hello& home, const NodeOptions& options, Hello& ours) {
     ours.version = OMX_VALUE(version_with(home, "home", "this node"));
     ours.features.bits &= home.features.bits;
+    if (foregoes(options, "pins")) ours.features.add(Feature::no_pins);
+    if (foregoes(options, "file-snapshots")) ours.features.add(Feature::no_file_snapshots);
+    if (foregoes(options, "container-cache")) ours.features.add(Feature::no_container_cache);
     ours.hard_limits = own_hard_limits();
     if (!describe(ours.hard_limits).empty()) ours.features.add(Feature::has_limits);
     if (home.pid_max == 0 || home.pid_max > kGreatestPidMax)

@@ -73,6 +73,7 @@ bool MetadataServer::may_tell_ahead(const Process& p) const {
 
 // Null unless it is in a container whose files may be cached.
 ContainerViews::SharedView MetadataServer::examine_view(Process& p, HomeTid tid) {
+    if (setup_.node_features.has(Feature::no_container_cache)) return nullptr;
     if (!p.identity_changed || !direct_ || !may_be_cached(p) || !setup_.node_features.has(Feature::containers)) return nullptr;
     if (!views_.of(p.pid)) p.names_from.reset();
     return views_.examine(p.pid, tid);
@@ -159,6 +160,7 @@ Bytes MetadataServer::before_reply(Thread& t, int64_t result, bool is_protected)
     bool reads = opened && opened->is_plain && opens_only_to_read(flags);
     if (reads) note_access(*opened, copy.get());
     auto pin = direct_ && (reads || !opens) ? tell_of_names(t, result, reads ? &*opened : nullptr) : 0;
+    if (reads && !pin && setup_.node_features.has(Feature::no_file_snapshots)) return {};
     // A snapshot must not be older than any name that the node gets with it, nor a content older than its file's watch.
     Bytes content;
     if (reads && fstat(copy.get(), &opened->facts) == 0 && (!pin || S_ISREG(opened->facts.st_mode))) add_content(*opened, copy.get(), content);

@@ -2,6 +2,7 @@
 // invalidates them. It owns what the node has been told.
 #pragma once
 #include "protocol/metadata/messages.h"
+#include "supervisor/base/options/job_setup.h"
 #include "supervisor/files/cache/known_names.h"
 #include "supervisor/process/open_files/direct.h"
 #include "supervisor/process/records/deputies.h"
@@ -9,7 +10,6 @@
 namespace omx {
 
 class FileServer;
-struct JobSetup;
 struct JobStats;
 class KeptFiles;
 class MigrationRegistry;
@@ -89,7 +89,7 @@ private:
     OnCachedOpen on_cached_open_;
 
     Alarm names_look_{loop_, [this] { watch_names(); }};
-    PinnedFiles pins_;
+    PinnedFiles pins_{setup_.node_features.has(Feature::no_pins) ? 0 : PinnedFiles::default_capacity()};
     Inotify inotify_{Inotify::Purpose::cache};
     KnownNames known_names_{pins_, inotify_};
     ContainerViews& views_ = known_names_.views();
