@@ -140,15 +140,18 @@ long __wrap_ptrace(__ptrace_request request, ...) {
 
 long __wrap_syscall(long number, long first, long second, long third, long fourth, long fifth, long sixth) {
     if (number == SYS_futex && second == FUTEX_WAKE && hold_points().thread().withhold_wake_up(first)) return 1;
-    constexpr unsigned kSpared = TestChannel::kWorkersDescriptor;
-    if (number == SYS_close_range && static_cast<unsigned>(first) < kSpared &&
-        static_cast<unsigned>(second) > kSpared) {
-        __real_syscall(number, first, kSpared - 1, third);
-        first = kSpared + 1;
-    }
     const long result = __real_syscall(number, first, second, third, fourth, fifth, sixth);
     if (number == SYS_sched_getaffinity && result > 0) add_pretended_cpus(*std::bit_cast<uint64_t*>(third));
     return result;
+}
+
+int __wrap_close_range(unsigned first, unsigned last, int flags) {
+    constexpr unsigned kSpared = TestChannel::kWorkersDescriptor;
+    if (first < kSpared && last > kSpared) {
+        __real_syscall(SYS_close_range, first, kSpared - 1, flags);
+        first = kSpared + 1;
+    }
+    return static_cast<int>(__real_syscall(SYS_close_range, first, last, flags));
 }
 
 int __wrap_unshare(int flags) {

@@ -75,7 +75,7 @@ def case_each_delegation_saves_round_trips_and_has_a_switch(ctx):
             ("read-ahead", ["sh", "-c", "dd bs=1000 status=none if=table >copy; cksum copy"]),
             ("read-ahead", ["python3", "-Sc", IN_THREADS]),
             ("local-pipes", ["sh", "-c", "cat table | dd bs=1000 status=none >copy; cksum copy"]),
-            ("user-files", ["sh", "-c", "for i in 1 2 3 4 5 6; do for f in tree/*; do test -s $f; done; done"])]
+            ("user-files", ["sh", "-c", "for i in $(seq 9); do for f in tree/*; do test -s $f; done; done"])]
     for name, words in jobs:
         used, unused = (stats_of(ctx, words, *options)["round_trips"] for options in ((), (f"--without={name}",)))
         ctx.expect(3 * used < unused, f"{words}: {used} round trips, and {unused} without {name}")

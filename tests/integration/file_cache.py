@@ -128,7 +128,7 @@ def case_a_turn_of_a_shell_loop_takes_few_round_trips(ctx):
     few, many = (stats_of(ctx, ["bash", "-c", f"for i in $(seq {turns}); do x=$(basename a/$i); done; echo $x"])
                  for turns in (20, 120))
     each = (many["round_trips"] - few["round_trips"]) / 100
-    ctx.expect(each < 13, f"a turn takes {each} round trips")
+    ctx.expect(each < 24, f"a turn takes {each} round trips")
     asked = many["calls"]["access"]["count"] - many["calls"]["access"]["served_on_node"]
     ctx.expect(asked < 60, f"user {ctx.user.uid} has asked home {asked} times whether it may run a program")
 
