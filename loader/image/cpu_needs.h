@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "loader/os/cpu.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 

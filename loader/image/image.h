@@ -1,5 +1,6 @@
 // The image of a stopped process: the unit that travels. Description only; contents of memory that is the process's
 // own are in it, contents of files are named by FileKey and fetched or found in the node's cache.
+// The members of the structs that an image holds are its stored format (protocol/wire/fields.h).
 #pragma once
 #include "loader/procfs/core_limit.h"
 #include "protocol/wire/frames.h"
@@ -66,6 +67,8 @@ struct ThreadState {
     uint16_t interrupted = 0;
     // From node to node: it is between two signals that one call has let through, and its deputy blocks the rest (remote/forwarding/signals/pending.cc).
     bool more_signals = false;
+    OMX_FIELDS(tid, regs, xstate, blocked, altstack_sp, altstack_size, altstack_flags, robust_list, robust_list_size, clear_child_tid,
+               rseq, rseq_size, rseq_signature, call, sleep_ns, sleep_rest, interrupted, more_signals, scheduling)
 };
 
 // A signal that had not reached its process yet. tid 0: any of its threads may take it.
@@ -121,10 +124,10 @@ struct Image {
     std::vector<pid_t> inner_tids;
     Bytes storage;                           // backs `contents` on the capturing side
 
-    void encode(Writer&) const;
     // Checks everything a node must not trust: alignment, order, overlap, user range, indices, sizes.
     // The views in `contents` point into `body`.
     static Result<Image> decode(View body);
 };
+Bytes to_bytes(const Image&);
 
 }  // namespace omx

@@ -22,21 +22,13 @@ std::string make_answer(std::string_view text, const PolicyParser& parse) {
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, nullptr);
     setitimer(ITIMER_REAL, &kParseTimeOut, nullptr);
-    auto policy = parse(text);
-    Bytes bytes;
-    Writer out(bytes);
-    out.text(policy ? "" : policy.error().what);
-    codec::put(out, policy.value_or(PolicyFile{}));
+    auto bytes = to_bytes<codec::Local>(parse(text));
     return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
 }
 
 Result<PolicyFile> read_answer(std::string_view bytes) {
-    Reader in(std::as_bytes(std::span(bytes)));
-    std::string error(in.text());
-    PolicyFile policy;
-    codec::get(in, policy);
-    if (!in.finished()) return fail(R"(which is not valid TOML: it should read like movers = ["render"])");
-    return error.empty() ? Result<PolicyFile>(std::move(policy)) : fail(error);
+    return from_bytes<Result<PolicyFile>, codec::Local>(std::as_bytes(std::span(bytes)))
+        .value_or(fail(R"(which is not valid TOML: it should read like movers = ["render"])"));
 }
 
 }  // namespace

@@ -1,6 +1,6 @@
 // What policy files say, after each value has been checked against its key (docs/reference/policy.md).
 #pragma once
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 
@@ -10,14 +10,12 @@ struct PolicySetting {
     uint64_t number = 0;  // Of a flag, count or size.
     std::string file;
     uint32_t line = 0, column = 0;
-    OMX_FIELDS(key, words, number, file, line, column)
 
     [[nodiscard]] std::string origin() const;
 };
 
 struct PolicySection {
     std::vector<PolicySetting> settings;
-    OMX_FIELDS(settings)
 
     // The last one with that key, or null.
     [[nodiscard]] const PolicySetting* find(std::string_view key) const;
@@ -28,7 +26,6 @@ struct PolicySection {
 struct PolicyFile {
     PolicySection top, node;
     std::vector<PolicySection> programs;
-    OMX_FIELDS(top, node, programs)
 
     // Continues this file with another, which was read from `path`.
     void append(const PolicyFile&, const std::string& path);
@@ -38,7 +35,6 @@ struct PolicyFile {
 struct Policy {
     PolicyFile admin, user;
     std::string mistake;  // In a file that may have rules. Nothing may leave home then.
-    OMX_FIELDS(admin, user, mistake)
 
     [[nodiscard]] std::array<const PolicyFile*, 2> layers() const { return {&admin, &user}; }
     [[nodiscard]] bool has_program_rules() const {

@@ -15,7 +15,6 @@ struct ProcessUsage {
     float user_cpu = 0;
     float calls = 0;  // Those that have to go home when it is away.
     float bytes = 0;  // Read and written.
-    OMX_FIELDS(demand, cpu, user_cpu, calls, bytes)
 };
 
 struct ProcessReport {
@@ -43,7 +42,6 @@ struct ProcessReport {
 // Supervisor to daemon: all of its balanced processes.
 struct Report {
     std::vector<ProcessReport> processes;
-    OMX_FIELDS(processes)
 };
 
 // Daemon to supervisor.
@@ -52,7 +50,6 @@ struct Proposal {
     int32_t pid = 0;
     std::string node;            // An address. Empty: home.
     bool own_user_only = false;  // The node has to be a process of our user on this machine.
-    OMX_FIELDS(move, pid, node, own_user_only)
 };
 
 // To the daemon, when a proposal has been carried out or has failed.
@@ -62,13 +59,10 @@ struct MoveOutcome {
     bool node_fault = false;  // Other processes would fail to get there, too.
     float bytes = 0;
     float seconds = 0;
-    OMX_FIELDS(move, error, node_fault, bytes, seconds)
 };
 
 // Answered by a NodeList.
-struct NodesQuery {
-    OMX_FIELDS()
-};
+struct NodesQuery {};
 
 constexpr const char* kNodeHasStopped = "it has been stopped";
 constexpr const char* kNodeIsRemoved = "it has been removed from the cluster; run `omxsup cluster leave` on it";
@@ -94,47 +88,37 @@ struct NodeRow {
 
 struct NodeList {
     std::vector<NodeRow> nodes;
-    OMX_FIELDS(nodes)
 };
 
 // Answered by a VersionList.
-struct VersionsQuery {
-    OMX_FIELDS()
-};
+struct VersionsQuery {};
 
 struct VersionRow {
     std::string address, version;
-    OMX_FIELDS(address, version)
 };
 
 // It has only the nodes that have told their version.
 struct VersionList {
     std::vector<VersionRow> nodes;
-    OMX_FIELDS(nodes)
 };
 
 // Answered by a MemberList, which is empty in a cluster without keys.
-struct MembersQuery {
-    OMX_FIELDS()
-};
+struct MembersQuery {};
 
 // Where a member's key has last been heard from. The name is that of its admission.
 struct MemberRow {
     std::array<uint8_t, 32> key{};
     std::string name, address;
     bool is_home = false;
-    OMX_FIELDS(key, name, address, is_home)
 };
 
 struct MemberList {
     std::vector<MemberRow> members;
-    OMX_FIELDS(members)
 };
 
 // Answered by an Explanation.
 struct WhyQuery {
     int32_t pid = 0;
-    OMX_FIELDS(pid)
 };
 
 // One move that was made or considered. Gain and cost are seconds.
@@ -143,7 +127,6 @@ struct MoveRow {
     std::string reason;
     float gain_s = 0;
     float cost_s = 0;
-    OMX_FIELDS(node, reason, gain_s, cost_s)
 };
 
 struct Explanation {
@@ -157,25 +140,21 @@ struct Explanation {
     std::string last_error;
     float last_age_s = 0;
     std::vector<MoveRow> passed_over;
-    OMX_FIELDS(known, place, reason, group, usage, memory_bytes, last, last_error, last_age_s, passed_over)
 };
 
 struct DataFlow {
     int32_t pid = 0;
     std::string node;  // The name of the node that exports the files.
     float bytes_per_s = 0;
-    OMX_FIELDS(pid, node, bytes_per_s)
 };
 
 // From a mount to the daemon, and the daemon's answer to a TrafficQuery.
 struct DataTraffic {
     std::vector<DataFlow> flows;
-    OMX_FIELDS(flows)
 };
 
 struct TrafficQuery {
     int32_t pid = 0;
-    OMX_FIELDS(pid)
 };
 
 struct DaemonMessage {
@@ -187,7 +166,10 @@ struct DaemonMessage {
                  VersionList>
         body;
 
-    void encode(Writer&) const;
+    void visit_fields(auto&& visit) {
+        auto version = kVersion;
+        visit(version, body);
+    }
     static Result<DaemonMessage> decode(View);
 };
 

@@ -32,8 +32,6 @@ struct NodeState {
     bool leaving = false;
     Closure closure = Closure::open;
     bool keeps_guests = false;  // The balancer is to move none away.
-    OMX_FIELDS(load, outside, speed, cpus, guests, free_mib, reserve_mib, growth_mib_s, trend_s, leaving, closure,
-               keeps_guests)
 };
 
 // What seldom changes while a daemon runs.
@@ -55,26 +53,22 @@ struct GossipEntry {
     UdpAddress address;
     uint16_t age = 0;
     NodeState load;
-    OMX_FIELDS(id, address, age, load)
 };
 
 // Answered by a GossipReply. It is padded to the full size, so a forged sender gains no amplification.
 struct Gossip {
     uint64_t sent_us = 0;
     std::vector<GossipEntry> entries;
-    OMX_FIELDS(sent_us, entries)
 };
 
 // Asks for the receiver's load and description alone. Answered by a GossipReply without entries.
 struct GossipProbe {
     uint64_t sent_us = 0;
-    OMX_FIELDS(sent_us)
 };
 
 struct GossipReply {
     uint64_t sent_us = 0;  // Of the question, by the clock of the daemon that asked.
     std::vector<GossipEntry> entries;
-    OMX_FIELDS(sent_us, entries)
 };
 
 // Home asks the target of a move to admit it, and the source to release it. Answered by a ClaimVerdict.
@@ -89,27 +83,23 @@ struct Claim {
     float shortage_in_s = 0;    // The source agrees only if it is short of memory by then. 0: it agrees anyway.
     float lease_s = 0;
     std::string text;  // Who, what and why, for the node's log.
-    OMX_FIELDS(move, arrives, demand, bound, memory_mib, growth_mib_s, ignores_load, shortage_in_s, lease_s, text)
 };
 
 struct ClaimVerdict {
     uint64_t move = 0;
     bool granted = false;
-    OMX_FIELDS(move, granted)
 };
 
 // The move that a Claim was for is over.
 struct Settlement {
     uint64_t move = 0;
     bool moved = false;
-    OMX_FIELDS(move, moved)
 };
 
 // The sender's release, as in "0.4.0".
 struct VersionNote {
     std::string version;
     bool asks = false;  // For the receiver's.
-    OMX_FIELDS(version, asks)
 };
 
 struct Datagram {
@@ -118,7 +108,6 @@ struct Datagram {
     NodeState load;
     NodeDescription description;
     Body body;
-    OMX_FIELDS(sender, load, description, body)
 
     enum class Padding { of_gossip, none };
     [[nodiscard]] Bytes encode(Padding = Padding::of_gossip) const;

@@ -1,6 +1,6 @@
 // What a node's owner sets and sees through the daemon's local socket.
 #pragma once
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 
@@ -24,7 +24,6 @@ constexpr std::string_view describe(Closure closure) {
 // The switches of `omxsup ctl`.
 struct NodeModes {
     bool block = false, stay = false, lstay = false, quiet = false;
-    OMX_FIELDS(block, stay, lstay, quiet)
 };
 
 // Answered by a NodeStatus.
@@ -32,14 +31,12 @@ struct NodeCommand {
     // Leaves the node blocked as if by a user, who may undo that.
     static constexpr const char* kBlockAsUser = "block-as-user";
     std::string verb;  // That, one of `omxsup ctl`, or "guests".
-    OMX_FIELDS(verb)
 };
 
 struct GuestRow {
     int32_t pid = 0, home_pid = 0;
     std::string owner, program, command;
     uint64_t cpu_ms = 0, resident_bytes = 0;
-    OMX_FIELDS(pid, home_pid, owner, program, command, cpu_ms, resident_bytes)
 };
 
 struct NodeStatus {
@@ -49,7 +46,6 @@ struct NodeStatus {
     uint32_t jobs = 0, guests = 0;
     uint32_t moves = 0;          // Of its own processes, under way.
     std::vector<GuestRow> rows;  // Only for "guests".
-    OMX_FIELDS(error, name, modes, closure, jobs, guests, moves, rows)
 };
 
 // A command sends one for a move that it has made, and a supervisor for a process that it has lost. The daemon sets the
@@ -66,7 +62,6 @@ struct MoveEvent {
     std::string error;  // Empty: the process has moved.
     uint64_t unix_ms = 0;
     uint32_t uid = 0;
-    OMX_FIELDS(pid, program, from, to, reason, error, unix_ms, uid)
 
     [[nodiscard]] bool is_loss() const { return to == kLost; }
     [[nodiscard]] bool is_recovery() const { return to.starts_with(kRecovered); }
@@ -79,7 +74,6 @@ struct ProtectionReport {
     float oldest_s = 0;  // The age of the oldest checkpoint that protects one.
     uint64_t stored_bytes = 0;
     std::vector<std::string> exposing_calls;  // One for each exposed guest. Empty if no call has exposed it.
-    OMX_FIELDS(protected_count, oldest_s, stored_bytes, exposing_calls)
 };
 
 // From a supervisor to whoever reports its death: the job's leader, or the leader's daemon.
@@ -88,7 +82,6 @@ struct GuestNote {
     std::string node;  // Empty: the process would no longer die with this supervisor.
     std::string program, command;
     bool ends_job = false;  // Its policy has lost = "job".
-    OMX_FIELDS(pid, node, program, command, ends_job)
 
     [[nodiscard]] MoveEvent as_loss() const {
         return {pid, program, node, MoveEvent::kLost, command, supervisor_has_died(node)};
@@ -99,13 +92,10 @@ struct GuestNote {
 };
 
 // Answered by an EventList, and by another for each event while the connection lasts.
-struct EventsQuery {
-    OMX_FIELDS()
-};
+struct EventsQuery {};
 
 struct EventList {
     std::vector<MoveEvent> events;
-    OMX_FIELDS(events)
 };
 
 }  // namespace omx

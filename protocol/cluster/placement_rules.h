@@ -1,6 +1,6 @@
 // Where a process may be, as its policy, its job's options and its own hints say. Its supervisor tells the balancer.
 #pragma once
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 
@@ -14,7 +14,6 @@ struct AwayBudget {
     static constexpr uint64_t kNone = INT64_MAX;
     uint64_t id = 0;
     uint64_t processes = kNone, bytes = kNone;
-    OMX_FIELDS(id, processes, bytes)
 };
 
 struct PlacementRules {
@@ -25,7 +24,6 @@ struct PlacementRules {
     std::vector<Patterns> allowed;  // A node has to match each of these.
     Patterns denied, preferred;
     std::vector<AwayBudget> budgets;
-    OMX_FIELDS(stays, locked, bound, expected_bytes, allowed, denied, preferred, budgets)
 
     [[nodiscard]] bool names_nodes() const { return !allowed.empty() || !denied.empty() || !preferred.empty(); }
 };

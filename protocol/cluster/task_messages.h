@@ -10,18 +10,14 @@ enum class Bottleneck : uint8_t { unknown, processes, cpus, link, home_cpu, memo
 
 struct ProgramRun {
     float cpu_s = 0, calls = 0, bytes = 0, memory_bytes = 0;
-    OMX_FIELDS(cpu_s, calls, bytes, memory_bytes)
 };
 
 // The daemon sends it back, which shows that it is alive.
-struct DaemonGreeting {
-    OMX_FIELDS()
-};
+struct DaemonGreeting {};
 
 // The inodes of the pipes that are a process's standard input and output, or 0.
 struct StagePipes {
     uint64_t input = 0, output = 0;
-    OMX_FIELDS(input, output)
 
     [[nodiscard]] bool feeds(const StagePipes& next) const { return output != 0 && output == next.input; }
     [[nodiscard]] bool adjoins(const StagePipes& other) const { return feeds(other) || other.feeds(*this); }
@@ -57,7 +53,6 @@ struct TaskRequest {
 struct JobMemory {
     float total = 0, available = 0, free_swap = 0;  // A total of 0: it has not been measured.
     uint64_t domain = 0;                            // As in MemoryStatus.
-    OMX_FIELDS(total, available, free_swap, domain)
 };
 
 // Leader to daemon.
@@ -67,7 +62,6 @@ struct TaskNews {
     std::vector<TaskRequest> requests;
     std::vector<std::string> barred;  // The addresses of the nodes that the job cannot use now.
     JobMemory memory;
-    OMX_FIELDS(ended, asleep, requests, barred, memory)
 };
 
 // Daemon to leader: at once, and again whenever it changes for a waiting task.
@@ -80,7 +74,6 @@ struct TaskVerdict {
     bool overfills = false;      // It begins without room, because waiting would not end.
     Bottleneck bottleneck = Bottleneck::unknown;
     std::string reason;  // Why it waits, or begins at home.
-    OMX_FIELDS(pid, serial, waits, node, own_user_only, overfills, bottleneck, reason)
 };
 
 struct ProcessDetail {
@@ -95,15 +88,12 @@ struct ProcessDetail {
     uint64_t lineage = 0;             // Equal for forks of one parent.
     float shared_bytes = 0;           // The part of its memory that it shares with them.
     bool is_hard_to_protect = false;  // It can get no checkpoint, or has mostly been exposed on nodes.
-    OMX_FIELDS(pid, task, link_share, traps, childrens_cpu, childrens_calls, awaits_clock, is_stopped, pipes, lineage,
-               shared_bytes, is_hard_to_protect)
 };
 
 // Supervisor to daemon, after each Report.
 struct ReportDetails {
     std::vector<ProcessDetail> processes;
     float link_bytes = 0, cpu_s = 0;  // What the supervisor has spent on its guests since the previous one.
-    OMX_FIELDS(processes, link_bytes, cpu_s)
 };
 
 // The question has only the pid of a process at home, and the daemon's answer says what keeps it there.
@@ -111,7 +101,6 @@ struct HomeReason {
     int32_t pid = 0;
     Bottleneck bottleneck = Bottleneck::unknown;
     std::string reason;
-    OMX_FIELDS(pid, bottleneck, reason)
 };
 
 }  // namespace omx

@@ -1,14 +1,13 @@
 // A daemon's numeric address. It gossips over UDP and takes jobs over TCP on the same port.
 #pragma once
-#include "protocol/cluster/codec.h"
 #include "protocol/transport/hosts.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 
 struct UdpAddress {
     std::array<uint8_t, 16> ip{};  // An IPv4 address has its IPv6-mapped form.
     uint16_t port = 0;
-    OMX_FIELDS(ip, port)
 
     static UdpAddress of(const Endpoint&);
     // For a socket of this address family. Empty: an IPv4 socket cannot reach an IPv6 address.

@@ -6,7 +6,7 @@
 
 #include <chrono>
 
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/frames.h"
 
 namespace omx::files {
 
@@ -58,7 +58,6 @@ struct Target {
     uint64_t handle = 0;
     View path;                           // It begins with the export's name.
     uint64_t inode = 0, generation = 0;  // Both 0: any file.
-    OMX_FIELDS(handle, path, inode, generation)
 };
 
 struct FileRequest {
@@ -67,7 +66,7 @@ struct FileRequest {
     View name;
     std::array<int64_t, 5> values{};
     View data;
-    OMX_FIELDS(op, target, other, name, values, data)
+    [[nodiscard]] bool is_sound() const { return data.size() <= kMaxDataBytes; }
 };
 
 struct FileResponse {
@@ -76,16 +75,8 @@ struct FileResponse {
     uint64_t generation = 0;  // Tells apart two files that had the same inode number.
     std::array<int64_t, 4> values{};
     View data;
-    OMX_FIELDS(error, facts, generation, values, data)
+    [[nodiscard]] bool is_sound() const { return data.size() <= kMaxDataBytes; }
 };
-
-template <class Message>
-std::optional<Message> decode(View body) {
-    Reader in(body);
-    Message message;
-    codec::get(in, message);
-    return in.finished() && message.data.size() <= kMaxDataBytes ? std::optional(message) : std::nullopt;
-}
 
 inline View as_view(std::string_view text) { return std::as_bytes(std::span(text)); }
 inline std::string as_text(View bytes) { return {reinterpret_cast<const char*>(bytes.data()), bytes.size()}; }

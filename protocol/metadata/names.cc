@@ -9,68 +9,25 @@ namespace omx {
 
 namespace {
 constexpr size_t kLongestPath = PATH_MAX - 1;
-constexpr uint8_t kFactsWithExtras = 2;
-
-bool is_whole_path(std::string_view path) { return path.starts_with('/') && path.size() <= kLongestPath; }
 
 bool is_name(std::string_view name) {
     return !name.empty() && name.size() <= NAME_MAX && name != "." && name != ".." && !name.contains('/') && !name.substr(1).contains('\0');
 }
 
-bool may_have_facts(NameKind kind) { return kind == NameKind::directory || kind == NameKind::file; }
-
-bool makes_sense(const ToldName& n) {
-    bool leads_somewhere = !n.target.empty() && n.target.size() <= kLongestPath;
-    return is_name(n.name) && n.kind <= NameKind::directory && (n.kind == NameKind::link ? leads_somewhere : n.target.empty()) &&
-           (!n.facts || (n.kind == NameKind::directory ? S_ISDIR(n.facts->st_mode) : S_ISREG(n.facts->st_mode) && n.facts->st_size >= 0 && n.entries.empty()));
-}
-
 }  // namespace
 
-void NamesFrame::encode(Writer& w) const {
-    codec::put(w, afresh), w.put(moves), codec::put(w, retiring), w.put(retired);
-    for (auto& d : told) {
-        w.text(d.path);
-        w.put(static_cast<uint8_t>(d.is_all));
-        w.put(static_cast<uint32_t>(d.names.size()));
-        for (auto& n : d.names) {
-            w.put(n.kind);
-            w.text(n.name);
-            if (n.kind == NameKind::link) w.text(n.target);
-            if (may_have_facts(n.kind)) w.put(n.facts && n.extras ? kFactsWithExtras : uint8_t{n.facts.has_value()});
-            if (n.facts) w.put(*n.facts), w.put(n.permits), w.put(n.pin), codec::put(w, n.traits), w.bytes(n.entries);
-            if (n.facts && n.extras) codec::put(w, *n.extras);
-        }
-    }
+bool ToldName::is_sound() const {
+    bool leads_somewhere = !target.empty() && target.size() <= kLongestPath;
+    return is_name(name) && kind <= NameKind::directory && (kind == NameKind::link ? leads_somewhere : target.empty()) &&
+           (!facts || (kind == NameKind::directory ? S_ISDIR(facts->st_mode) : S_ISREG(facts->st_mode) && facts->st_size >= 0 && entries.empty()));
 }
 
+bool ToldDirectory::is_sound() const { return path.starts_with('/') && path.size() <= kLongestPath; }
+
 Result<NamesFrame> NamesFrame::decode(View body) {
-    Reader in(body);
-    NamesFrame m;
-    codec::get(in, m.afresh), codec::get(in, m.moves), codec::get(in, m.retiring), codec::get(in, m.retired);
-    while (in.ok() && in.left() > 0) {
-        auto& d = m.told.emplace_back();
-        d.path = in.text();
-        auto all = in.get<uint8_t>();
-        d.is_all = all;
-        if (all > 1 || !is_whole_path(d.path)) in.refuse();
-        for (auto n = in.get<uint32_t>(); n > 0 && in.ok(); n--) {
-            auto& name = d.names.emplace_back();
-            name.kind = in.get<NameKind>();
-            name.name = in.text();
-            if (name.kind == NameKind::link) name.target = in.text();
-            if (auto has = may_have_facts(name.kind) ? in.get<uint8_t>() : 0) {
-                name.facts = in.get<struct stat>();
-                codec::get(in, name.permits), codec::get(in, name.pin), codec::get(in, name.traits);
-                auto entries = in.bytes();
-                name.entries.assign(entries.begin(), entries.end());
-                if (has == kFactsWithExtras) codec::get(in, name.extras.emplace());
-            }
-            if (!makes_sense(name)) in.refuse();
-        }
-    }
-    if (!in.finished()) return fail("what home sent about names of files makes no sense");
-    return m;
+    auto frame = from_bytes<NamesFrame>(body);
+    if (!frame) return fail("what home sent about names of files makes no sense");
+    return std::move(*frame);
 }
 
 std::optional<NameQuestion> NameQuestion::of(uint32_t nr, const CallArgs& a) {

@@ -5,7 +5,7 @@
 #pragma once
 #include "protocol/base/bytes.h"
 #include "protocol/base/result.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 #include "protocol/metadata/statx_extras.h"
 #include "protocol/syscalls/table.h"
 #include "protocol/base/types.h"
@@ -31,7 +31,6 @@ struct FileTraits {
     bool is_lasting = false;      // its key will never stand for another content, so later jobs may find that by it
     bool may_execute = false;     // its mount allows PROT_EXEC
     bool is_stamped_by_reads = false;         // the next read changes its access time
-    OMX_FIELDS(is_lasting, may_execute, is_stamped_by_reads)
 };
 
 struct ToldName {
@@ -45,12 +44,29 @@ struct ToldName {
     FileTraits traits{};
     Bytes entries{};              // of a pinned directory, as getdents64 gives them
     std::optional<StatxExtras> extras{};
+
+    void visit_fields(auto&& visit) {
+        enum Detail : uint8_t { none, with_facts, with_extras } detail = !facts ? none : extras ? with_extras : with_facts;
+        visit(kind);
+        visit.packed(name);
+        if (kind == NameKind::link) visit.packed(target);
+        if (kind == NameKind::directory || kind == NameKind::file) visit(detail);
+        if (detail != none) visit(facts ? *facts : facts.emplace(), permits, pin, traits, entries);
+        if (detail == with_extras) visit(extras ? *extras : extras.emplace());
+    }
+    bool is_sound() const;
 };
 
 struct ToldDirectory {
     std::string path;             // from the root, without links and dots; it has been told of as a directory
     bool is_all = false;          // there are no names in it but these and those told of before
     std::vector<ToldName> names;
+
+    void visit_fields(auto&& visit) {
+        visit.packed(path);
+        visit(is_all, names);
+    }
+    bool is_sound() const;
 };
 
 // Home -> node, ahead of the first frame that could show that they have changed.
@@ -60,7 +76,11 @@ struct NamesFrame {
     std::vector<PinId> retiring;  // these are void
     uint64_t retired = 0;         // so many have been, in all
     std::vector<ToldDirectory> told;
-    void encode(Writer&) const;
+
+    void visit_fields(auto&& visit) {
+        visit(afresh, moves, retiring, retired);
+        for (size_t i = 0; visit.has_more(i < told.size()); i++) visit(i < told.size() ? told[i] : told.emplace_back());
+    }
     static Result<NamesFrame> decode(View);
 };
 

@@ -4,7 +4,7 @@
 
 #include <optional>
 
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 
@@ -15,7 +15,6 @@ struct StatxExtras {
     int64_t birth_seconds = 0;
     uint32_t birth_nanoseconds = 0;
     uint64_t mount = 0, subvolume = 0;
-    OMX_FIELDS(mask, volunteered, attributes, known_attributes, birth_seconds, birth_nanoseconds, mount, subvolume)
 
     // Of a local file. Nothing unless the kernel's answers can be rebuilt from `facts` and the result, so a file that
     // has just changed and a newer kernel's further fields do no harm.

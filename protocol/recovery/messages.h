@@ -1,7 +1,7 @@
 // The messages in a `checkpoint` frame (docs/internals/checkpoints.md). A body is any number of them.
 #pragma once
-#include "protocol/cluster/codec.h"
 #include "protocol/recovery/recover_mode.h"
+#include "protocol/wire/codec.h"
 #include "protocol/wire/frames.h"
 
 namespace omx::checkpoint {
@@ -22,7 +22,6 @@ struct Request {
     uint64_t longest_us = kNoLimit;  // The node declines if it expects a longer pause.
     uint64_t bytes_per_s = 0;        // Of the link.
     bool skips_idle_guest = false;   // The node declines if the guest has hardly run since `base`.
-    OMX_FIELDS(pid, number, base, longest_us, bytes_per_s, skips_idle_guest)
 };
 
 // Of consecutive pages in a checkpoint that home has taken itself, when the process left.
@@ -32,21 +31,18 @@ struct Digests {
     DigestSeed seed{};
     uint64_t address = 0;
     std::vector<PageDigest> digests;
-    OMX_FIELDS(pid, number, seed, address, digests)
 };
 
 // With Feature::live_checkpoints: the node may send the pages from a snapshot. `longest_us` then bounds all the time
 // that the guest loses.
 struct LiveRequest {
     Request request;
-    OMX_FIELDS(request)
 };
 
 // Home needs no more pages of that snapshot.
 struct Cancel {
     HomePid pid;
     Number number = 0;
-    OMX_FIELDS(pid, number)
 };
 
 using FromHome = std::variant<Request, Digests, LiveRequest, Cancel>;
@@ -57,7 +53,6 @@ struct Declined {
     HomePid pid;
     Number number = 0;
     uint64_t expected_us = 0;  // 0 if the pause was not the reason.
-    OMX_FIELDS(pid, number, expected_us)
 };
 
 // These three are bulk, and so keep their order.
@@ -66,7 +61,6 @@ struct Pages {
     Number number = 0;
     uint64_t address = 0;
     View data;
-    OMX_FIELDS(pid, number, address, data)
 };
 
 // These pages of the base hold zeroes, their file's content or nothing now.
@@ -74,14 +68,12 @@ struct Dropped {
     HomePid pid;
     Number number = 0;
     uint64_t start = 0, end = 0;
-    OMX_FIELDS(pid, number, start, end)
 };
 
 struct End {
     HomePid pid;
     Number number = 0;
     Number base = 0;  // 0 if the node did not know the base, and has sent every page.
-    OMX_FIELDS(pid, number, base)
 };
 
 // Ahead of the pages, with Feature::families: the guest shares these with other forks of its parent. It is bulk too.
@@ -89,12 +81,10 @@ struct Shared {
     static constexpr size_t kMaxRanges = 1 << 18;
     struct Range {
         uint64_t start = 0, end = 0;
-        OMX_FIELDS(start, end)
     };
     HomePid pid;
     Number number = 0;
     std::vector<Range> pages;
-    OMX_FIELDS(pid, number, pages)
 };
 
 // The remaining pages come from a snapshot, so home may let the guest go on.
@@ -102,14 +92,12 @@ struct SnapshotTaken {
     HomePid pid;
     Number number = 0;
     uint64_t bytes_to_hash = 0;
-    OMX_FIELDS(pid, number, bytes_to_hash)
 };
 
 // No End will follow.
 struct SnapshotLost {
     HomePid pid;
     Number number = 0;
-    OMX_FIELDS(pid, number)
 };
 
 using FromNode = std::variant<Declined, Pages, Dropped, End, Shared, SnapshotTaken, SnapshotLost>;
@@ -130,12 +118,10 @@ struct ProtectionStatus {
     uint64_t age_ms = 0, stored_bytes = 0;
     uint32_t recoveries = 0;
     std::string exposed_by;
-    OMX_FIELDS(pid, mode, state, has_checkpoint, age_ms, stored_bytes, recoveries, exposed_by)
 };
 
 struct StatusFrame {
     ProtectionStatus status;
-    void encode(Writer& out) const { codec::put(out, status); }
     static std::optional<ProtectionStatus> decode(View body) {
         ProtectionStatus status;
         Reader in(body);

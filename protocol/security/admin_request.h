@@ -17,14 +17,12 @@ struct AdminOrder {
     static constexpr std::string_view kCheckMembership = "check-membership";
     std::string verb;  // One of those, or a verb of `omxsup ctl`.
     bool json = false;
-    OMX_FIELDS(verb, json)
 };
 
 // The signature covers a value from the TLS connection, so it is worthless on any other.
 struct AdminRequest {
     AdminOrder order;
     Signature signature{};
-    OMX_FIELDS(order, signature)
 
     static AdminRequest make(AdminOrder, const SigningKey& cluster, const Secret& binding);
     [[nodiscard]] bool is_from(const PublicKey& cluster, const Secret& binding) const;

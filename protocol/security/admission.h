@@ -1,7 +1,7 @@
 // What the cluster key signs: that a machine's key is a member, or is one no longer.
 #pragma once
-#include "protocol/cluster/codec.h"
 #include "protocol/security/keys.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 
@@ -21,7 +21,6 @@ struct Admission {
     MemberRole role = MemberRole::submit;
     std::string name;
     Signature signature{};
-    OMX_FIELDS(member, role, name, signature)
 
     static Admission make(const SigningKey& cluster, const PublicKey& member, MemberRole, std::string_view name);
     [[nodiscard]] bool is_from(const PublicKey& cluster) const;
@@ -30,7 +29,6 @@ struct Admission {
 struct Revocation {
     PublicKey member{};
     Signature signature{};
-    OMX_FIELDS(member, signature)
 
     static Revocation make(const SigningKey& cluster, const PublicKey& member);
     [[nodiscard]] bool is_from(const PublicKey& cluster) const;

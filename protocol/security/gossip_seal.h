@@ -14,7 +14,6 @@ struct GossipCredential {
     Admission admission;
     PublicKey key{};
     Signature signature{};
-    OMX_FIELDS(admission, key, signature)
 
     static GossipCredential make(const MemberIdentity&, const PublicKey& gossip_key);
     [[nodiscard]] bool is_from(const PublicKey& cluster) const;

@@ -1,26 +1,10 @@
-// Keys and signed records as bytes, and as one word of text.
+// Keys and signed records as one word of text.
 #pragma once
 #include <charconv>
 
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
-
-template <class T>
-Bytes to_bytes(const T& value) {
-    Bytes bytes;
-    Writer out(bytes);
-    codec::put(out, value);
-    return bytes;
-}
-
-template <class T>
-std::optional<T> from_bytes(View bytes) {
-    Reader in(bytes);
-    T value{};
-    codec::get(in, value);
-    return in.finished() ? std::optional(std::move(value)) : std::nullopt;
-}
 
 template <class T>
 std::string to_hex(const T& value) {

@@ -14,7 +14,6 @@ struct JoinToken {
     static constexpr int64_t kLifeS = 3600;
     PublicKey cluster{}, issuer{};
     Secret secret{};
-    OMX_FIELDS(cluster, issuer, secret)
 
     [[nodiscard]] std::string text() const;
     static Result<JoinToken> parse(std::string_view);

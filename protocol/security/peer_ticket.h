@@ -1,7 +1,7 @@
 // What home gives two nodes so that they can open a peer link (docs/admin/security.md, "Links between nodes").
 #pragma once
-#include "protocol/cluster/codec.h"
 #include "protocol/security/keys.h"
+#include "protocol/wire/codec.h"
 #include "protocol/wire/frames.h"
 
 namespace omx {
@@ -10,7 +10,6 @@ namespace omx {
 struct PeerTicket {
     uint64_t id = 0;
     Secret secret{};
-    OMX_FIELDS(id, secret)
 
     static Result<PeerTicket> make() {
         auto secret = random_secret(), id = random_secret();
@@ -23,7 +22,6 @@ struct PeerTicket {
 struct PeerAddress {
     std::string node;  // The address at which home reaches its daemon.
     SessionToken session{};
-    OMX_FIELDS(node, session)
     auto operator<=>(const PeerAddress&) const = default;
 };
 

@@ -8,7 +8,6 @@ namespace omx::route {
 struct Accept {
     HomePid pid;
     PeerTicket ticket;
-    OMX_FIELDS(pid, ticket)
 };
 
 // To the source, which answers with a `neighboured` frame that has the ticket's id.
@@ -16,13 +15,11 @@ struct Connect {
     HomePid pid;
     PeerTicket ticket;
     PeerAddress destination;
-    OMX_FIELDS(pid, ticket, destination)
 };
 
 // To the source, when the migration has failed.
 struct Close {
     HomePid pid;
-    OMX_FIELDS(pid)
 };
 
 using Message = std::variant<Accept, Connect, Close>;

@@ -10,7 +10,6 @@ struct Voucher {
     Admission machine;
     uint32_t uid = 0;
     Signature signature{};
-    OMX_FIELDS(machine, uid, signature)
 
     static Voucher make(const MemberIdentity&, uid_t, const Secret& binding);
     // Says nothing about whether `machine` is a member.
@@ -23,7 +22,6 @@ struct VoucherRequest {
     Secret binding{};
     PublicKey node{};
     std::string address, numbers;  // The node's address as it was given, and as it was reached.
-    OMX_FIELDS(binding, node, address, numbers)
 };
 
 struct VoucherAnswer {
@@ -32,7 +30,6 @@ struct VoucherAnswer {
     bool node_is_revoked = false;
     bool address_is_known = false;
     Voucher voucher;
-    OMX_FIELDS(error, cluster, node_is_revoked, address_is_known, voucher)
 };
 
 // Both ends ask the kernel for the other's user. A connection carries one request and its answer.

@@ -100,17 +100,10 @@ public:
     // Urgent, and a big body that may have to be kept (keep_unseen) isn't copied but taken: another buffer is left in its
     // place.
     void give(FrameType, uint64_t id, Bytes& body);
-    template <class F> requires requires(const F& f, Writer& w) { f.encode(w); }
-    void send(FrameType type, uint64_t id, const F& message, Priority p = Priority::urgent) {
+    template <codec::Record Body> void send(FrameType type, uint64_t id, const Body& body, Priority p = Priority::urgent) {
         scratch_.clear();
-        Writer w(scratch_);
-        if constexpr (requires { message.encode_head(w); message.tail(); }) {
-            message.encode_head(w);
-            send(type, id, View(scratch_), p, message.tail());
-        } else {
-            message.encode(w);
-            send(type, id, View(scratch_), p);
-        }
+        auto tail = put_all_but_tail(scratch_, body);
+        send(type, id, View(scratch_), p, tail);
     }
     // Frames that are sent while it lives leave together: by one system call, which wakes the other end once.
     class Together {

@@ -52,32 +52,6 @@ CpuSet CpuSet::operator-(const CpuSet& other) const {
     return of(std::move(words));
 }
 
-void Scheduling::encode(Writer& w) const {
-    w.put(policy);
-    w.put(nice);
-    w.put(priority);
-    w.put(static_cast<uint8_t>(reset_on_fork));
-    w.bytes(std::as_bytes(std::span(cpus.words())));
-}
-
-Scheduling Scheduling::read(Reader& r) {
-    Scheduling s;
-    s.policy = r.get<uint32_t>();
-    s.nice = r.get<int32_t>();
-    s.priority = r.get<uint32_t>();
-    auto reset = r.get<uint8_t>();
-    s.reset_on_fork = reset == 1;
-    View set = r.bytes();
-    if (reset > 1 || set.size() % sizeof(uint64_t) || set.size() > CpuSet::kMostCpus / 8) {
-        r.refuse();
-        return {};
-    }
-    std::vector<uint64_t> words(set.size() / sizeof(uint64_t));
-    if (!set.empty()) std::memcpy(words.data(), set.data(), set.size());
-    s.cpus = CpuSet::of(std::move(words));
-    return s;
-}
-
 bool Scheduling::sound() const { return nice >= kHighestNice && nice <= kLowestNice && priority <= kMostPriority; }
 
 }  // namespace omx

@@ -1,7 +1,7 @@
 // How a kernel schedules a thread: its class, its nice value, the CPUs that it may use. Home's kernel keeps it of every
 // deputy; the node is told, for the guest (docs/internals/forwarding.md).
 #pragma once
-#include "protocol/base/bytes.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 
@@ -22,6 +22,11 @@ public:
     CpuSet operator&(const CpuSet&) const;
     CpuSet operator-(const CpuSet&) const;
     bool operator==(const CpuSet&) const = default;
+    void visit_fields(auto&& visit) {
+        visit.packed(words_);
+        visit.require(words_.size() <= kMostCpus / 64);
+        if (visit.kDecodes) *this = of(std::move(words_));
+    }
 
 private:
     std::vector<uint64_t> words_;
@@ -35,10 +40,7 @@ struct Scheduling {
     CpuSet cpus;                                           // empty: not told
 
     bool operator==(const Scheduling&) const = default;
-    void encode(Writer&) const;
-    static Scheduling read(Reader&);
     bool sound() const;                                    // it is what a kernel may say
 };
-constexpr size_t kLeastSchedulingBytes = 17;               // encoded
 
 }  // namespace omx

@@ -26,19 +26,12 @@ uint64_t nasty(Random& random) {
     return words[random() % std::size(words)] + random() % 3 - 1;
 }
 
-Bytes encoded(const DaemonMessage& message) {
-    Bytes bytes;
-    Writer out(bytes);
-    message.encode(out);
-    return bytes;
-}
-
 void check_sent(const UdpAddress&, const Datagram& datagram) {
     if (!Datagram::decode(datagram.encode())) broken("a member sends a datagram that the decoder refuses");
 }
 
 void check_answer(const DaemonMessage& message) {
-    if (!DaemonMessage::decode(encoded(message))) broken("a member gives an answer that the decoder refuses");
+    if (!DaemonMessage::decode(to_bytes(message))) broken("a member gives an answer that the decoder refuses");
 }
 
 struct Totals {
@@ -202,7 +195,7 @@ private:
     }
 
     void feed_message() {
-        auto message = DaemonMessage::decode(damaged(encoded(some_message())));
+        auto message = DaemonMessage::decode(damaged(to_bytes(some_message())));
         if (!message) return;
         totals_.accepted++;
         auto& balancer = member_.balancer();

@@ -63,7 +63,8 @@ void try_requests(const fs::path& top, Random& random) {
         Bytes body;
         random() % 2 ? codec::append(body, request) : codec::append(body, response);
         mutate(body, random, 0, [&](auto&&...) { return random() % 64; });
-        decode<FileRequest>(body), decode<FileResponse>(body);
+        from_bytes<FileRequest>(body);
+        from_bytes<FileResponse>(body);
         std::ignore = ExportRule::parse("a=/b:" + as_text(body));
     }
     if (state_of(top) != before) throw std::logic_error("a protected file was changed");

@@ -37,17 +37,17 @@ void mutate(Bytes& body, Random& random) { fuzz::mutate(body, random, 0, nasty);
 
 // What a decoder accepts must encode to something that it accepts again, and that stays as it is.
 template <class F> bool try_body(const F& sample, Random& random) {
-    Bytes body = random() % 8 ? encode_frame(sample) : noise(random, 300);
+    Bytes body = random() % 8 ? to_bytes(sample) : noise(random, 300);
     mutate(body, random);
     body.shrink_to_fit();      // so that a sanitizer sees the first byte too many
-    auto first = F::decode(View(body));
+    auto first = decode<F>(View(body));
     if (!first) {
         if (first.error().what.empty()) broken("refused without a reason");
         return false;
     }
-    auto again = encode_frame(*first);
-    auto second = F::decode(View(again));
-    if (!second || encode_frame(*second) != again) broken("an accepted frame does not survive its own encoder");
+    auto again = to_bytes(*first);
+    auto second = decode<F>(View(again));
+    if (!second || to_bytes(*second) != again) broken("an accepted frame does not survive its own encoder");
     return true;
 }
 
@@ -57,13 +57,13 @@ HomeTid tid(Random& random) { return HomeTid(static_cast<pid_t>(1 + random() % 4
 // It stands behind other things in the answer of an mmap.
 bool try_grant(Random& random) {
     auto content = noise(random, 200);
-    Bytes body = encode_frame(SharedGrant{random() % 2 == 0, static_cast<uint32_t>(random()), random(), content});
+    Bytes body = to_bytes(SharedGrant{random() % 2 == 0, static_cast<uint32_t>(random()), random(), content});
     mutate(body, random);
     body.shrink_to_fit();
     Reader in{View(body)};
-    auto grant = SharedGrant::read(in);
+    auto grant = codec::take<SharedGrant>(in);
     if (!in.finished()) return false;
-    if (encode_frame(grant) != body) broken("an accepted grant does not survive its own encoder");
+    if (to_bytes(grant) != body) broken("an accepted grant does not survive its own encoder");
     return true;
 }
 

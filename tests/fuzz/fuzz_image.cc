@@ -58,9 +58,9 @@ void mutate(Bytes& body, Random& random) { fuzz::mutate(body, random, 1, nasty);
 bool try_one(const Bytes& body) {
     auto image = Image::decode(View(body));
     if (!image) return true;
-    Bytes encoded = encode_frame(*image);        // outlives what is decoded from it
+    Bytes encoded = to_bytes(*image);        // outlives what is decoded from it
     auto again = Image::decode(View(encoded));
-    if (!again || encode_frame(*again) != encoded) return false;
+    if (!again || to_bytes(*again) != encoded) return false;
     std::vector<int> files(image->files.size(), 0);
     (void)plan_restore(*image, files);
     return true;
@@ -73,7 +73,7 @@ int main(int argc, char** argv) {
     auto& random = session.random;
     size_t runs = 0;
     for (; session.goes_on(); runs++) {
-        Bytes body = encode_frame(sample(random));
+        Bytes body = to_bytes(sample(random));
         if (!Image::decode(View(body))) return std::puts("a good image was refused"), 1;
         if (random() % 8) mutate(body, random);
         if (!try_one(body)) return std::puts("an image changed by encoding it again"), 1;

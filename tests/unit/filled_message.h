@@ -2,13 +2,14 @@
 #pragma once
 #include <string>
 
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 template <class T>
 void fill_message(T& value, uint8_t& next) {
-    if constexpr (omx::codec::HasFields<T>) {
-        value.visit_fields([&](auto&... field) { (fill_message(field, next), ...); });
-    } else if constexpr (omx::codec::is_vector<T>) {
+    // The recordings have zeroes in the kernel's structs for times.
+    if constexpr (omx::codec::Record<T> && !omx::codec::OneOf<T, timeval, timespec, itimerspec>) {
+        omx::codec::visit_fields(value, [&](auto&... field) { (fill_message(field, next), ...); });
+    } else if constexpr (omx::codec::kIsA<T, std::vector>) {
         fill_message(value.emplace_back(), next);
     } else if constexpr (std::is_same_v<T, std::string>) {
         value = "text" + std::to_string(++next);

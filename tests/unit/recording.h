@@ -29,10 +29,10 @@ public:
 
     template <class Body>
     void check(const std::string& name, const Body& sample) {
-        auto body = omx::encode_frame(sample);
+        auto body = omx::to_bytes(sample);
         check_bytes(name, body);
-        auto decoded = Body::decode(omx::View(body));
-        CHECK_MESSAGE((decoded && omx::encode_frame(*decoded) == body), name);
+        auto decoded = omx::decode<Body>(omx::View(body));
+        CHECK_MESSAGE((decoded && omx::to_bytes(*decoded) == body), name);
     }
 
     // For a message that has random parts, and so can only be read.

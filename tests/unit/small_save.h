@@ -19,7 +19,7 @@ inline SavedProcess saved_process(pid_t pid, pid_t parent, pid_t group, pid_t se
             .group = group,
             .session = session,
             .home_pid = pid,
-            .image = encode_frame(image),
+            .image = to_bytes(image),
             .threads = {{}}};
 }
 

@@ -14,17 +14,6 @@ namespace {
 constexpr float kNan = std::numeric_limits<float>::quiet_NaN(), kInfinity = std::numeric_limits<float>::infinity();
 
 template <class T>
-Bytes encoded(const T& value) {
-    Bytes bytes;
-    Writer out(bytes);
-    if constexpr (std::is_same_v<T, DaemonMessage>)
-        value.encode(out);
-    else
-        codec::put(out, value);
-    return bytes;
-}
-
-template <class T>
 std::optional<T> decoded(View bytes) {
     Reader in(bytes);
     T value{};
@@ -34,7 +23,7 @@ std::optional<T> decoded(View bytes) {
 
 // The encoder lets no NaN through, so a test has to put it in place of another number.
 Bytes with_float(Bytes bytes, float old, float value) {
-    auto found = std::ranges::search(bytes, encoded(old));
+    auto found = std::ranges::search(bytes, to_bytes(old));
     REQUIRE(!found.empty());
     std::memcpy(&found.front(), &value, sizeof value);
     return bytes;
@@ -80,33 +69,33 @@ bool is_accepted(const Datagram& datagram) { return Datagram::decode(datagram.en
 
 TEST_CASE("the cluster codec writes fields in order, little-endian and without padding") {
     constexpr std::array<uint8_t, 19> kExpected{2, 1, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 2, 0, 0, 0, 'a', 'b', 0};
-    CHECK(std::ranges::equal(encoded(Proposal{0x102, 3, "ab"}), std::as_bytes(std::span(kExpected))));
+    CHECK(std::ranges::equal(to_bytes(Proposal{0x102, 3, "ab"}), std::as_bytes(std::span(kExpected))));
 }
 
 TEST_CASE("the cluster codec keeps measurements finite and not negative") {
-    for (float bad : {kNan, -1.0F, -kInfinity}) CHECK(decoded<float>(encoded(bad)) == 0.0F);
-    CHECK(decoded<float>(encoded(kInfinity)) == codec::kMaxMeasure);
+    for (float bad : {kNan, -1.0F, -kInfinity}) CHECK(decoded<float>(to_bytes(bad)) == 0.0F);
+    CHECK(decoded<float>(to_bytes(kInfinity)) == codec::kMaxMeasure);
     for (float bad : {kNan, -1.0F, kInfinity, 2 * codec::kMaxMeasure}) {
-        CHECK(!decoded<float>(with_float(encoded(1.0F), 1, bad)));
+        CHECK(!decoded<float>(with_float(to_bytes(1.0F), 1, bad)));
         CHECK(!Datagram::decode(with_float(largest(GossipProbe{}).encode(), 2.5F, bad)));
-        CHECK(!DaemonMessage::decode(with_float(encoded(DaemonMessage{MoveOutcome{.seconds = 2.5F}}), 2.5F, bad)));
+        CHECK(!DaemonMessage::decode(with_float(to_bytes(DaemonMessage{MoveOutcome{.seconds = 2.5F}}), 2.5F, bad)));
     }
 }
 
 TEST_CASE("the cluster codec bounds text and makes it printable") {
     std::string too_long(codec::kMaxTextBytes + 1, 'x');
-    CHECK(decoded<std::string>(encoded(std::string("a\x1b"))) == "a?");
-    CHECK(decoded<std::string>(encoded(too_long)) == too_long.substr(1));
+    CHECK(decoded<std::string>(to_bytes(std::string("a\x1b"))) == "a?");
+    CHECK(decoded<std::string>(to_bytes(too_long)) == too_long.substr(1));
     Bytes bytes;
     Writer(bytes).text(too_long);
     CHECK(!decoded<std::string>(bytes));
 }
 
 TEST_CASE("the cluster codec refuses a count or an alternative that is not there") {
-    CHECK(!decoded<std::vector<uint64_t>>(encoded(UINT32_MAX)));
+    CHECK(!decoded<std::vector<uint64_t>>(to_bytes(UINT32_MAX)));
     using Either = std::variant<NodesQuery, WhyQuery>;
-    CHECK(decoded<Either>(encoded(uint8_t{0})).has_value());
-    CHECK(!decoded<Either>(encoded(uint8_t{2})));
+    CHECK(decoded<Either>(to_bytes(uint8_t{0})).has_value());
+    CHECK(!decoded<Either>(to_bytes(uint8_t{2})));
 }
 
 TEST_CASE("the largest datagram of each kind fits, and is accepted only at its exact length") {
@@ -156,10 +145,10 @@ TEST_CASE("an implausible datagram is refused") {
 TEST_CASE("a daemon message of each kind is accepted only at its exact length") {
     for (const auto& message : daemon_messages()) {
         CAPTURE(message.body.index());
-        auto bytes = encoded(message);
+        auto bytes = to_bytes(message);
         auto again = DaemonMessage::decode(bytes);
         REQUIRE(again.has_value());
-        CHECK(encoded(*again) == bytes);
+        CHECK(to_bytes(*again) == bytes);
         for (size_t size = 0; size < bytes.size(); size++) REQUIRE(!DaemonMessage::decode(View(bytes).first(size)));
         bytes.emplace_back();
         CHECK(!DaemonMessage::decode(bytes));
@@ -167,7 +156,7 @@ TEST_CASE("a daemon message of each kind is accepted only at its exact length") 
 }
 
 TEST_CASE("a daemon message of another release names the remedy") {
-    auto bytes = encoded(DaemonMessage{NodesQuery{}});
+    auto bytes = to_bytes(DaemonMessage{NodesQuery{}});
     bytes[0] ^= std::byte{0x40};
     auto refused = DaemonMessage::decode(bytes);
     REQUIRE(!refused);
@@ -183,6 +172,6 @@ TEST_CASE("random bytes behind a valid header are neither a datagram nor a repor
     };
     for (int round = 0; round < 200; round++) {
         REQUIRE(!Datagram::decode(with_noise(largest(GossipProbe{}).encode(), 6)));
-        REQUIRE(!DaemonMessage::decode(with_noise(encoded(DaemonMessage{Report{}}), 3)));
+        REQUIRE(!DaemonMessage::decode(with_noise(to_bytes(DaemonMessage{Report{}}), 3)));
     }
 }

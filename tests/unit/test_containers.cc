@@ -52,11 +52,11 @@ TEST_CASE("a text of proc gets the ids of its reader and keeps its figures") {
 TEST_CASE("an expect frame carries an inner pid with or without a family") {
     for (uint64_t lineage : {0, 5}) {
         ExpectFrame sent{.pid = HomePid(812), .family = {lineage}, .inner = {4026532000, 2}};
-        auto heard = ExpectFrame::decode(encode_frame(sent));
+        auto heard = decode<ExpectFrame>(to_bytes(sent));
         REQUIRE(heard);
         CHECK(heard->inner == sent.inner);
         CHECK(heard->family.lineage == lineage);
         sent.inner.pid = 0;
-        CHECK_FALSE(ExpectFrame::decode(encode_frame(sent)));
+        CHECK_FALSE(decode<ExpectFrame>(to_bytes(sent)));
     }
 }

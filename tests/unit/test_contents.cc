@@ -25,7 +25,7 @@ struct Fixture {
     std::pair<FrameType, uint64_t> next() {
         auto frame = home->receive_wait(1000);
         REQUIRE(frame);
-        auto done = FileDone::decode(frame->body);
+        auto done = decode<FileDone>(frame->body);
         return {frame->type, done ? done->handle : 0};
     }
     std::optional<PieceReader> reader;

@@ -10,30 +10,27 @@ View view(std::string_view s) { return std::as_bytes(std::span(s)); }
 
 // What holds for each frame: no shorter and no longer body passes for it.
 template <class F> F round_trip(const F& frame, Bytes& body) {
-    body = encode_frame(frame);
+    body = to_bytes(frame);
     for (size_t length = 0; length < body.size(); ++length) {
-        auto cut = F::decode(View(body).first(length));
+        auto cut = decode<F>(View(body).first(length));
         REQUIRE_FALSE(cut);
-        CHECK(cut.error().what.find("malformed") == 0);
+        CHECK(cut.error().what.find("has sent a malformed") != std::string::npos);
         CHECK(cut.error().code == EPROTO);
     }
     auto longer = body;
     longer.push_back(std::byte{0});
-    auto refused = F::decode(longer);
-    REQUIRE_FALSE(refused);
-    CHECK(refused.error().what.find("1 bytes too many") != std::string::npos);
-    auto decoded = F::decode(body);
+    CHECK_FALSE(decode<F>(longer));
+    auto decoded = decode<F>(body);
     REQUIRE(decoded);
     return std::move(*decoded);
 }
 
 // Refused once `value` stands at `offset`.
-template <class F, class T> std::string refusal(const F& frame, size_t offset, T value) {
-    auto body = encode_frame(frame);
+template <class F, class T> bool is_refused(const F& frame, size_t offset, T value) {
+    auto body = to_bytes(frame);
     REQUIRE(offset + sizeof value <= body.size());
     std::memcpy(body.data() + offset, &value, sizeof value);
-    auto decoded = F::decode(body);
-    return decoded ? "accepted" : decoded.error().what;
+    return !decode<F>(body);
 }
 
 Hello some_hello() {
@@ -82,17 +79,17 @@ TEST_CASE("home's clocks travel as they are, and none that a sum could overflow"
     CHECK(c.tai == 4);
     CHECK(c.boottime == -5);
     CHECK(c.raw == 6);
-    CHECK(refusal(clocks, 8, INT64_MAX).ends_with("monotonic is no time"));
-    CHECK(refusal(clocks, 16, INT64_MIN).ends_with("realtime is no time"));
-    CHECK(refusal(HomecomingFrame{HomePid(9), 0, {}}, 4, INT64_MAX).ends_with("monotonic is no time"));
+    CHECK(is_refused(clocks, 8, INT64_MAX));
+    CHECK(is_refused(clocks, 16, INT64_MIN));
+    CHECK(is_refused(HomecomingFrame{HomePid(9), 0, {}}, 4, INT64_MAX));
 }
 
 TEST_CASE("hello of another version is told apart from a broken one") {
     auto h = some_hello();
     h.version = kProtocolVersion + 2;
-    auto body = encode_frame(h);
+    auto body = to_bytes(h);
     body.resize(4);      // nothing but the version may be looked at
-    auto decoded = Hello::decode(body);
+    auto decoded = decode<Hello>(body);
     REQUIRE(decoded);
     CHECK(decoded->version == kProtocolVersion + 2);
     CHECK(decoded->uid == 0);
@@ -102,20 +99,20 @@ TEST_CASE("encoders cut texts at the bound that decoders insist on") {
     auto h = some_hello();
     h.host.assign(1000, 'h');
     h.command.assign(1u << 20, 'c');
-    auto decoded = Hello::decode(encode_frame(h));
+    auto decoded = decode<Hello>(to_bytes(h));
     REQUIRE(decoded);
     CHECK(decoded->host.size() == 256);
     CHECK(decoded->command.size() == 131072);
 
     Bytes body;
     Writer(body).text(std::string(4097, 'r'));
-    auto refused = Refuse::decode(body);
+    auto refused = decode<Refuse>(body);
     REQUIRE_FALSE(refused);
-    CHECK(refused.error().what == "malformed refuse frame from the peer: reason is too long");
+    CHECK(refused.error().what == "the peer has sent a malformed Refuse");
 }
 
 TEST_CASE("texts of the peer can't steer a terminal") {
-    auto f = Refuse::decode(encode_frame(Refuse{"a\x1b[2J\nb\x7f \xc2\x9b gr\xc3\xbc\xc3\x9f"}));
+    auto f = decode<Refuse>(to_bytes(Refuse{"a\x1b[2J\nb\x7f \xc2\x9b gr\xc3\xbc\xc3\x9f"}));
     REQUIRE(f);
     CHECK(f->reason == "a?[2J?b? ?? gr\xc3\xbc\xc3\x9f");
 }
@@ -137,7 +134,7 @@ TEST_CASE("life frames keep their numbers") {
     auto told = round_trip(SchedulingFrame{HomeTid(8), scheduling}, body);
     CHECK(told.tid == HomeTid(8));
     CHECK(told.scheduling == scheduling);
-    CHECK(refusal(told, 8, int32_t{20}) == "malformed scheduling frame from the peer: scheduling is none of a kernel's");
+    CHECK(is_refused(told, 8, int32_t{20}));
     auto mask = round_trip(MaskFrame{HomeTid(8), 0x8000000000000001}, body);
     CHECK(mask.mask == 0x8000000000000001);
 
@@ -165,15 +162,15 @@ TEST_CASE("life frames keep their numbers") {
     CHECK(expect.rooms[0].no_reserve);
     for (AddressRange wrong : {AddressRange{4096, 4096}, {8192, 4096}, {4097, 8192}, {4096, 8191}}) {
         expected.rooms[0].range = wrong;
-        CHECK(!ExpectFrame::decode(View(encode_frame(expected))));
+        CHECK(!decode<ExpectFrame>(View(to_bytes(expected))));
     }
     CHECK(round_trip(ExpectedFrame{HomePid(9), true}, body).has_rooms);
     CHECK(round_trip(ExpectedFrame{HomePid(9), true, true}, body).stop_and_copy);
     CHECK(round_trip(ExpectFrame{HomePid(9), {}, {}, {1}, {2}}, body).former == SessionToken{2});
     CHECK(round_trip(HeldFrame{HomePid(9), {1}, 8192, {{5, 6}}}, body).digests == std::vector<PageDigest>{{5, 6}});
-    CHECK(!HeldFrame::decode(View(encode_frame(HeldFrame{HomePid(9), {1}, 8191}))));
+    CHECK(!decode<HeldFrame>(View(to_bytes(HeldFrame{HomePid(9), {1}, 8191}))));
     CHECK(round_trip(ToComeFrame{HomePid(9), {{4096, 8192}}}, body).pages.at(0).end == 8192);
-    CHECK(!ToComeFrame::decode(View(encode_frame(ToComeFrame{HomePid(9), {{8192, 16384}, {4096, 8192}}}))));
+    CHECK(!decode<ToComeFrame>(View(to_bytes(ToComeFrame{HomePid(9), {{8192, 16384}, {4096, 8192}}}))));
     CHECK(round_trip(PassedFrame{HomePid(9), 1ull << 40}, body).bytes == 1ull << 40);
     auto placed = round_trip(PlacedFrame{HomePid(9), "/bin/sh", "home", "for a reason", 7, 8, 9, 10, 11, 12}, body);
     CHECK(placed.program == "/bin/sh");
@@ -208,9 +205,9 @@ TEST_CASE("life frames keep their numbers") {
     CHECK(std::ranges::equal(arrival.image, some));
     REQUIRE(arrival.in_place.size() == 2);
     CHECK(arrival.in_place[1].end == 16384);
-    CHECK(!ArrivalFrame::decode(View(encode_frame(ArrivalFrame{HomePid(9), 77, {}, {{8192, 16384}, {4096, 8192}}, {}}))));
+    CHECK(!decode<ArrivalFrame>(View(to_bytes(ArrivalFrame{HomePid(9), 77, {}, {{8192, 16384}, {4096, 8192}}, {}}))));
     file.file.bytes = 3;
-    CHECK(!ArrivalFrame::decode(View(encode_frame(ArrivalFrame{HomePid(9), 77, {file}, {}, View(some)}))));
+    CHECK(!decode<ArrivalFrame>(View(to_bytes(ArrivalFrame{HomePid(9), 77, {file}, {}, View(some)}))));
     auto ready = round_trip(ReadyFrame{HomePid(9), {3, 1}}, body);
     CHECK(ready.whole == std::vector<uint32_t>{3, 1});
     auto pages = round_trip(PagesFrame{.pid = HomePid(9), .address = 4096, .last = true, .data = View(some)}, body);
@@ -254,29 +251,29 @@ TEST_CASE("a signal keeps its siginfo whole") {
     Bytes body;
     auto decoded = round_trip(f, body);
     CHECK(std::memcmp(&decoded.info, &f.info, sizeof f.info) == 0);
-    CHECK(refusal(f, 0, 0).find("pid is not positive") != std::string::npos);
-    CHECK(refusal(f, 4, -1).find("tid is negative") != std::string::npos);
-    CHECK(refusal(f, 8, 0).find("si_signo is no signal") != std::string::npos);
-    CHECK(refusal(f, 8, 65).find("si_signo is no signal") != std::string::npos);
+    CHECK(is_refused(f, 0, 0));
+    CHECK(is_refused(f, 4, -1));
+    CHECK(is_refused(f, 8, 0));
+    CHECK(is_refused(f, 8, 65));
 }
 
 TEST_CASE("numbers that mean everybody to kill(2) are refused") {
     for (int pid : {0, -1, -1000}) {
-        CHECK(refusal(KillFrame{HomePid(1)}, 0, pid).find("pid is not positive") != std::string::npos);
-        CHECK(refusal(MaskFrame{HomeTid(1), 0}, 0, pid).find("tid is not positive") != std::string::npos);
-        CHECK(refusal(ImageFrame{HomePid(1), HomeTid(1), false, false, {}}, 4, pid).find("tid") != std::string::npos);
+        CHECK(is_refused(KillFrame{HomePid(1)}, 0, pid));
+        CHECK(is_refused(MaskFrame{HomeTid(1), 0}, 0, pid));
+        CHECK(is_refused(ImageFrame{HomePid(1), HomeTid(1), false, false, {}}, 4, pid));
     }
 }
 
 TEST_CASE("a guest can only be gone in a way in which processes end") {
     GoneFrame f{HomePid(3)};
-    for (int status : {0, 0x100, 0xff00, 9, 0x8b, 64}) CHECK(refusal(f, 4, status) == "accepted");
+    for (int status : {0, 0x100, 0xff00, 9, 0x8b, 64}) CHECK_FALSE(is_refused(f, 4, status));
     for (int status : {0x137f, 0xffff, 0x10000, -1, 0x7f})
-        CHECK(refusal(f, 4, status).find("wait_status is not that of an ended process") != std::string::npos);
+        CHECK(is_refused(f, 4, status));
 }
 
 TEST_CASE("flags are 0 or 1") {
-    CHECK(refusal(FreezeFrame{HomePid(1), true}, 4, uint8_t{2}).find("frozen is neither 0 nor 1") != std::string::npos);
+    CHECK(is_refused(FreezeFrame{HomePid(1), true}, 4, uint8_t{2}));
 }
 
 TEST_CASE("file frames stay within what a file can be") {
@@ -285,33 +282,29 @@ TEST_CASE("file frames stay within what a file can be") {
     CHECK(get.handle == 1);
     CHECK(get.offset == 2);
     CHECK(get.bytes == 3);
-    CHECK(refusal(FileGet{1, 2, 3}, 8, ~uint64_t{0}).find("beyond any file") != std::string::npos);
-    CHECK(refusal(FileGet{1, 2, 3}, 16, uint64_t{INT64_MAX}).find("beyond any file") != std::string::npos);
+    CHECK(is_refused(FileGet{1, 2, 3}, 8, ~uint64_t{0}));
+    CHECK(is_refused(FileGet{1, 2, 3}, 16, uint64_t{INT64_MAX}));
 
     auto data = round_trip(FileData{1, 4096, 5, true, view("bytes")}, body);
     CHECK(data.offset == 4096);
     CHECK(data.error == 5);
     CHECK(data.last);
     CHECK(data.data.size() == 5);
-    CHECK(refusal(FileData{}, 16, -1).find("error is no errno") != std::string::npos);
-    CHECK(refusal(FileData{}, 16, 4096).find("error is no errno") != std::string::npos);
+    CHECK(is_refused(FileData{}, 16, -1));
+    CHECK(is_refused(FileData{}, 16, 4096));
 
     CHECK(round_trip(FileDone{~0ull}, body).handle == ~0ull);
 }
 
 TEST_CASE("a file key is the same after its way") {
     FileKey key{.handle = 1, .device = 2, .inode = 3, .bytes = 4, .mtime_ns = -5, .ctime_ns = 6, .cacheable = true};
-    Bytes body = encode_frame(key);
-    Reader in(body);
-    auto read = FileKey::read(in);
-    CHECK(in.finished());
+    Bytes body = to_bytes(key);
+    auto read = from_bytes<FileKey>(body).value();
     CHECK(read.handle == 1);
     CHECK(read.same_content(key));
     CHECK(read.cacheable);
     body.back() = std::byte{2};
-    Reader broken(body);
-    FileKey::read(broken);
-    CHECK_FALSE(broken.ok());
+    CHECK_FALSE(from_bytes<FileKey>(body));
 }
 
 TEST_CASE("join frames keep token and number") {
@@ -324,7 +317,7 @@ TEST_CASE("join frames keep token and number") {
     CHECK(hello.token == token);
     CHECK(hello.number == 5);
     hello.version = 1000;
-    auto other = JoinHello::decode(View(encode_frame(hello)).first(4));
+    auto other = decode<JoinHello>(View(to_bytes(hello)).first(4));
     REQUIRE(other);
     CHECK(other->version == 1000);
     CHECK(other->number == 0);

@@ -48,7 +48,7 @@ Image sample() {
 std::string refusal(const std::function<void(Image&)>& spoil) {
     Image i = sample();
     spoil(i);
-    auto decoded = Image::decode(View(encode_frame(i)));
+    auto decoded = Image::decode(View(to_bytes(i)));
     return decoded ? "" : decoded.error().what;
 }
 
@@ -58,7 +58,7 @@ bool says(const std::string& what, std::string_view part) { return what.find(par
 
 TEST_CASE("an image comes back from its encoding") {
     Image i = sample();
-    Bytes body = encode_frame(i);
+    Bytes body = to_bytes(i);
     auto d = Image::decode(View(body));
     REQUIRE(d);
     CHECK(d->pid == i.pid);
@@ -87,11 +87,11 @@ TEST_CASE("an image comes back from its encoding") {
     CHECK(d->cpu_timers[0].value == 7);
     CHECK(d->cpu_timers[1].number == SIGXCPU);
     CHECK(d->cpu_timers[1].interval_ns == 1'000'000'000);
-    CHECK(encode_frame(*d) == body);
+    CHECK(to_bytes(*d) == body);
 }
 
 TEST_CASE("contents of a decoded image are views into its encoding") {
-    Bytes body = encode_frame(sample());
+    Bytes body = to_bytes(sample());
     auto d = Image::decode(View(body));
     REQUIRE(d);
     REQUIRE(d->contents.size() == 2);
@@ -104,7 +104,7 @@ TEST_CASE("contents of a decoded image are views into its encoding") {
 }
 
 TEST_CASE("every cut of an encoding is refused") {
-    Bytes body = encode_frame(sample());
+    Bytes body = to_bytes(sample());
     for (size_t n = 0; n < body.size(); n++) CHECK_FALSE(Image::decode(View(body).first(n)));
     body.push_back(std::byte{0});
     CHECK_FALSE(Image::decode(View(body)));

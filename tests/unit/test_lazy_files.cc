@@ -152,12 +152,12 @@ TEST_CASE("guests share a big file while its content is the same, and home may c
     CHECK(*f.files->open(key) == first);
     auto frame = f.home->receive_wait(1000);
     REQUIRE(frame);
-    CHECK(FileDone::decode(frame->body)->handle == 2);
+    CHECK(decode<FileDone>(frame->body)->handle == 2);
     key.handle = 3, key.ctime_ns = 6;
     CHECK(*f.files->open(key) != first);
     frame = f.home->receive_wait(1000);
     REQUIRE(frame);
-    CHECK(FileDone::decode(frame->body)->handle == 3);
+    CHECK(decode<FileDone>(frame->body)->handle == 3);
     struct stat s{};
     REQUIRE(fstat(first->reader().get(), &s) == 0);
     REQUIRE(f.files->file_of(s.st_ino));
@@ -167,7 +167,7 @@ TEST_CASE("guests share a big file while its content is the same, and home may c
     CHECK_FALSE(f.files->file_of(s.st_ino));
     frame = f.home->receive_wait(1000);
     REQUIRE(frame);
-    CHECK(FileDone::decode(frame->body)->handle == 1);
+    CHECK(decode<FileDone>(frame->body)->handle == 1);
     f.answer(asked);                                       // it was on its way
 }
 

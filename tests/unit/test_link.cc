@@ -167,7 +167,7 @@ TEST_CASE("link: messages encode themselves") {
     auto f = ends.b->receive_wait(kPatience_ms);
     REQUIRE(f);
     CHECK(f->type == FrameType::kill);
-    CHECK(KillFrame::decode(f->body)->pid == HomePid(12));
+    CHECK(decode<KillFrame>(f->body)->pid == HomePid(12));
 }
 
 TEST_CASE("link: a message with a tail leaves as one that was encoded whole") {
@@ -177,7 +177,7 @@ TEST_CASE("link: a message with a tail leaves as one that was encoded whole") {
     FileData message{.handle = 1, .offset = 2, .last = true, .data = data};
     slow.link->send(FrameType::file_data, 9, message, Priority::bulk);
     CHECK(slow.calls == 1);
-    auto whole = encode_frame(message);
+    auto whole = to_bytes(message);
     CHECK(slow.frames() == std::vector<std::string>{text(whole)});
 }
 
@@ -397,7 +397,7 @@ TEST_CASE("link: nonsense is refused before anything is allocated for it") {
 TEST_CASE("link: bytes that come one by one") {
     LinkAndSocket ends;
     auto h = header(2, FrameType::pong, 0, 77);
-    Bytes bytes = encode_frame(FileDone{1});      // any eight bytes
+    Bytes bytes = to_bytes(FileDone{1});      // any eight bytes
     h.length = static_cast<uint32_t>(bytes.size());
     Bytes stream;
     Writer(stream).put(h);

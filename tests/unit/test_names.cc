@@ -30,8 +30,8 @@ struct Node {
         Writer w(body);
         auto told_now = home.take_news();
         if (!told_now) return;
-        told_now->encode(w);
-        auto news = NamesFrame::decode(View(body));
+        codec::put(w, *told_now);
+        auto news = decode<NamesFrame>(View(body));
         REQUIRE(news);
         if (news->afresh) tree.clear();
         for (auto& told : news->told) tree.tell(told);
@@ -265,8 +265,8 @@ TEST_CASE("names: news that make no sense are refused") {
     auto refused = [](const NamesFrame& news) {
         Bytes body;
         Writer w(body);
-        news.encode(w);
-        return !NamesFrame::decode(View(body));
+        codec::put(w, news);
+        return !decode<NamesFrame>(View(body));
     };
     auto of = [](ToldDirectory told) { return NamesFrame{.told = {told}}; };
     CHECK_FALSE(refused(of({"/", true, {{"a", NameKind::link, "b"}, {"c"}}})));

@@ -18,7 +18,6 @@ struct Luggage {
     std::vector<bool> marks;
     Bytes bulk;
     bool operator==(const Luggage&) const = default;
-    OMX_FIELDS(texts, pairs, marks, bulk)
 };
 
 struct ParcelSockets {

@@ -65,7 +65,7 @@ void check_processes(Recording& frames) {
     Letters memory;
     REQUIRE(encode_call(kTid, SYS_write, {1, 0x1000, 3}, memory, out));
     frames.check_bytes("call", call);
-    frames.check_bytes("process_image", encode_frame(small_image()));
+    frames.check_bytes("process_image", to_bytes(small_image()));
     frames.check("image", ImageFrame{kRecordedPid, kTid, true, false, kData});
     frames.check("image_done", ImageDone{kRecordedPid, "why"});
     SignalFrame signal{kRecordedPid, kTid};
@@ -165,8 +165,8 @@ TEST_CASE("two releases agree on the older version if they are neighbours") {
 
 TEST_CASE("only the next version may append fields to a hello") {
     for (auto version : {kProtocolVersion, kProtocolVersion + 1}) {
-        auto body = encode_frame(Hello{.version = version, .host = "host"});
+        auto body = to_bytes(Hello{.version = version, .host = "host"});
         body.resize(body.size() + 3);
-        CHECK((Hello::decode(body).value_or(Hello()).host == "host") == (version > kProtocolVersion));
+        CHECK((decode<Hello>(body).value_or(Hello()).host == "host") == (version > kProtocolVersion));
     }
 }

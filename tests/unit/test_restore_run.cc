@@ -80,7 +80,7 @@ Result<Captured> capture_stopped(pid_t pid) {
     auto image = capture_exec(HomePid(pid), registrar);
     c.capture_us = since_us(start);
     if (!image) return std::unexpected(image.error());
-    c.encoded = encode_frame(*image);
+    c.encoded = to_bytes(*image);
     return c;
 }
 

@@ -58,20 +58,14 @@ TEST_CASE("sets of CPUs are equal if they have the same members") {
 
 TEST_CASE("what travels arrives, and what no kernel says is refused") {
     Scheduling s{.policy = SCHED_IDLE, .nice = -20, .priority = 99, .reset_on_fork = true, .cpus = cpus("0,100")};
-    Bytes body;
-    Writer w(body);
-    s.encode(w);
-    Reader r(body);
-    CHECK(Scheduling::read(r) == s);
-    CHECK(r.finished());
+    Bytes body = to_bytes(s);
+    CHECK(from_bytes<Scheduling>(body) == s);
     CHECK(s.sound());
     CHECK_FALSE(Scheduling{.nice = 20}.sound());
     CHECK_FALSE(Scheduling{.nice = -21}.sound());
     CHECK_FALSE(Scheduling{.priority = 100}.sound());
     body[12] = std::byte{2};                            // reset_on_fork is neither 0 nor 1
-    Reader other(body);
-    Scheduling::read(other);
-    CHECK_FALSE(other.ok());
+    CHECK_FALSE(from_bytes<Scheduling>(body));
 }
 
 TEST_CASE("a guest that sees real CPU numbers runs on those that home has") {

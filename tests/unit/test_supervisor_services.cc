@@ -155,7 +155,7 @@ TEST_CASE_FIXTURE(Services, "a file_get is answered with its range") {
     sender.on_file_get(7, {.handle = serve("one two three"), .offset = 4, .bytes = 3});
     sender.send_some();
     auto frame = sent(FrameType::file_data);
-    auto piece = FileData::decode(frame.body).value();
+    auto piece = decode<FileData>(frame.body).value();
     CHECK(frame.id == 7);
     CHECK(piece.last);
     CHECK(std::string_view(reinterpret_cast<const char*>(piece.data.data()), piece.data.size()) == "two");
@@ -169,6 +169,6 @@ TEST_CASE_FIXTURE(Services, "a node that asks for a released file gets an error"
     CHECK(files.named_files().contains(other));
     sender.on_file_get(1, {.handle = released, .offset = 0, .bytes = 6});
     sender.send_some();
-    auto piece = FileData::decode(sent(FrameType::file_data).body).value();
+    auto piece = decode<FileData>(sent(FrameType::file_data).body).value();
     CHECK((piece.error == EBADF && piece.last && piece.data.empty()));
 }

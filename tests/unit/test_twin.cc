@@ -57,8 +57,8 @@ TEST_CASE("whatever changes between two looks is told, once") {
     for (int round = 0; round < 200; round++) {
         for (unsigned i = random() % 50; i > 0; i--) now[random() % now.size()] = static_cast<std::byte>(random());
         SharedFrame news{.handle = 1, .changes = twin.take(View(now))};
-        auto body = encode_frame(news);
-        auto heard = SharedFrame::decode(View(body));
+        auto body = to_bytes(news);
+        auto heard = decode<SharedFrame>(View(body));
         REQUIRE(heard);
         for (auto& c : heard->changes) std::memcpy(other.data() + c.offset, c.data.data(), c.data.size());
         CHECK(other == now);
@@ -69,7 +69,7 @@ TEST_CASE("whatever changes between two looks is told, once") {
 TEST_CASE("changes out of order, without bytes or beyond what can be shared are refused") {
     auto data = some(8, 1);
     auto refused = [&](std::vector<Change> changes, uint64_t bytes = 0) {
-        return !SharedFrame::decode(View(encode_frame(SharedFrame{1, 1, bytes, std::move(changes)})));
+        return !decode<SharedFrame>(View(to_bytes(SharedFrame{1, 1, bytes, std::move(changes)})));
     };
     CHECK(!refused({{0, View(data)}, {8, View(data)}}));
     CHECK(refused({{0, View(data)}, {7, View(data)}}));

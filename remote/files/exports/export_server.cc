@@ -42,13 +42,13 @@ std::unique_ptr<Channel> channel_of(std::vector<UniqueFd> descriptors, unsigned 
 
 std::optional<FileRequest> next_request(Link& link, int timeout_ms) {
     auto frame = link.receive_wait(timeout_ms);
-    return frame && frame->type == FrameType::files ? decode<FileRequest>(frame->body) : std::nullopt;
+    return frame && frame->type == FrameType::files ? from_bytes<FileRequest>(frame->body) : std::nullopt;
 }
 
 void serve(Link& link, const ExportTree& tree, const Visitor& visitor, ClientLeases& clients,
            std::chrono::seconds lease) {
     auto first = link.receive_wait(kGreetingMs);
-    auto hello = first && first->type == FrameType::hello ? Hello::decode(first->body) : fail("");
+    auto hello = first && first->type == FrameType::hello ? decode<Hello>(first->body) : fail("");
     if (!hello) return;
     auto version = version_with(*hello, "the mount", "this node");
     auto request = next_request(link, kGreetingMs);
@@ -61,11 +61,8 @@ void serve(Link& link, const ExportTree& tree, const Visitor& visitor, ClientLea
     ClientLeases::Client client{visitor.text(), request->values[0]};
     auto open = clients.attach(client);
     FileRequests requests(tree, visitor, *open);
-    Bytes body;
     for (FileResponse response{.values = {geteuid(), getegid(), *version}};;) {
-        body.clear();
-        codec::append(body, response);
-        link.send(FrameType::files, 0, View(body));
+        link.send(FrameType::files, 0, response);
         request = link.flush(INT32_MAX) ? next_request(link, INT32_MAX) : std::nullopt;
         if (!request) break;
         response = requests.serve(*request);

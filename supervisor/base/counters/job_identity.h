@@ -3,7 +3,7 @@
 #include <span>
 
 #include "protocol/base/types.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 #include "supervisor/base/counters/job_tally.h"
 
 namespace omx {
@@ -13,7 +13,6 @@ struct JobIdentity {
     HomePid pid;              // Of `omxsup run`, or of the attached process.
     uint64_t started_ms = 0;  // Unix time.
     uint64_t monotonic_ms = 0;
-    OMX_FIELDS(id, name, command, pid, started_ms, monotonic_ms)
 
     // A job that begins now.
     static JobIdentity create(std::string name, std::string command, HomePid);

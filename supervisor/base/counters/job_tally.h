@@ -2,7 +2,7 @@
 // has the whole job's. It is bounded, however long the job is.
 #pragma once
 #include "protocol/base/types.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 
@@ -10,7 +10,6 @@ namespace omx {
 struct KnownProcess {
     HomePid pid;
     uint64_t started = 0;  // In ticks since the boot.
-    OMX_FIELDS(pid, started)
 
     // Empty if it has ended.
     static std::optional<KnownProcess> of(HomePid);
@@ -36,7 +35,6 @@ struct JobEvent {
     Kind kind{};
     uint64_t value = 0;
     KnownProcess process{};
-    OMX_FIELDS(kind, value, process)
 };
 
 class JobTally {

@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "loader/image/cpu_timers.h"
-#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/marshal.h"
+#include "protocol/wire/codec.h"
 #include "protocol/wire/frames.h"
 
 namespace omx {

@@ -4,8 +4,8 @@
 #include <functional>
 
 #include "loader/dump/proc_view.h"
-#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/marshal.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 

@@ -16,7 +16,6 @@ struct Stay {
     Bottleneck bottleneck = Bottleneck::unknown;
     uint64_t calls = 0;  // Forwarded.
     uint32_t node_cpus = 0;
-    OMX_FIELDS(pid, program, node, began, ended, cpu_s, follows_move, reason, bottleneck, calls, node_cpus)
 };
 
 }  // namespace omx

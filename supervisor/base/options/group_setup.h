@@ -3,7 +3,7 @@
 #include <sys/types.h>
 
 #include "protocol/base/unique_fd.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 
@@ -34,7 +34,6 @@ struct NodeSpec {
     bool own_user_only = false;
     bool allows_richer_cpus = false;
     bool trusts_other_users = false;
-    OMX_FIELDS(address, is_named_by_user, own_user_only, allows_richer_cpus, trusts_other_users)
 };
 
 }  // namespace omx

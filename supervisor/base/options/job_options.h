@@ -15,7 +15,6 @@ struct SaveSchedule {
     std::string file;      // An absolute path. Empty: the job does not save itself.
     uint32_t every_s = 0;  // 0: only when it is told to end.
     bool includes_secrets = false, has_file = false;
-    OMX_FIELDS(file, every_s, includes_secrets, has_file)
 };
 
 struct JobOptions {
@@ -31,14 +30,6 @@ struct JobOptions {
 
     // For the records that derive from this one.
     JobOptions& options() { return *this; }
-
-    // In place of OMX_FIELDS: a structured binding does not compile if it leaves a member out.
-    static void visit_members(auto& all, auto& visitor) {
-        auto& [a, b, c, d, e, f, g, h, i] = all;
-        visitor(a, b, c, d, e, f, g, h, i);
-    }
-    void visit_fields(auto&& visitor) { visit_members(*this, visitor); }
-    void visit_fields(auto&& visitor) const { visit_members(*this, visitor); }
 };
 
 }  // namespace omx

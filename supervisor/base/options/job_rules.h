@@ -9,7 +9,6 @@ struct JobRules {
     Policy policy;      // The last good one.
     Patterns nodes;     // Of --nodes. Empty: the balancer may use all.
     Steering steering;  // Of the command, and of a process whose parent is not known any more.
-    OMX_FIELDS(policy, nodes, steering)
 };
 
 }  // namespace omx

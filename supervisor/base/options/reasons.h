@@ -4,8 +4,8 @@
 #include <string>
 #include <string_view>
 
-#include "protocol/cluster/codec.h"
 #include "protocol/cluster/wrong_supervisor.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 

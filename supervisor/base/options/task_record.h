@@ -21,8 +21,6 @@ struct TaskRecord {
     std::optional<float> demand;  // Its runnable threads, once they have been measured.
     float cpu_before_s = 0;       // Of its earlier programs and their descendants.
     ProgramRun descendants;       // Those that have ended.
-    OMX_FIELDS(key, parent, enclosing, is_queued, is_fork, has_forked, is_parallel, has_ended_children, children,
-               row_length, place_in_row, began, demand, cpu_before_s, descendants)
 };
 
 struct TaskEnded {
@@ -31,7 +29,6 @@ struct TaskEnded {
     ProgramRun run;                     // With its descendants.
     std::optional<ProgramRun> process;  // What its parent inherits. Empty: the process goes on with another program.
     HomePid queued;                     // Its pid, if it has passed the queue and has exited.
-    OMX_FIELDS(key, parent, run, process, queued)
 };
 
 }  // namespace omx

@@ -3,8 +3,6 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include <cstring>
-
 #include "supervisor/base/slow_io/served_file.h"
 
 namespace omx {
@@ -26,46 +24,28 @@ bool receive_at_least(int socket, size_t count, std::vector<UniqueFd>& files) {
 
 }  // namespace
 
-void Parcel::put_raw(const void* from, size_t bytes) { Writer(bytes_).raw(from, bytes); }
-
-void Parcel::get_raw(void* to, size_t bytes) {
-    OMX_CHECK(bytes <= bytes_.size() - read_, "taking more out of a parcel than was put in");
-    std::copy_n(bytes_.data() + read_, bytes, static_cast<std::byte*>(to));
-    read_ += bytes;
+int64_t Parcel::add_file(const UniqueFd& file) {
+    if (!file) return 0;
+    outgoing_.push_back(file.get());
+    return std::ssize(outgoing_);
 }
 
-void Parcel::put_one(const Bytes& bytes) {
-    put(bytes.size());
-    put_raw(bytes.data(), bytes.size());
+int64_t Parcel::add_file(const SharedFile& file) {
+    if (!file) return 0;
+    bool is_served = ServedFile::behind(file->get()) != nullptr;
+    (is_served ? served_ : held_).push_back(file);
+    return is_served ? -std::ssize(served_) : add_file(*file);
 }
 
-void Parcel::get_one(Bytes& bytes) {
-    bytes.resize(take<size_t>());
-    get_raw(bytes.data(), bytes.size());
-}
-
-// A file is written as its position from 1, and 0 stands for none.
-void Parcel::put_one(const UniqueFd& file) {
-    if (file) outgoing_.push_back(file.get());
-    put(file ? outgoing_.size() : 0);
-}
-
-void Parcel::get_one(UniqueFd& file) {
-    auto position = take<size_t>();
+void Parcel::take_file(int64_t position, UniqueFd& file) {
     file = position ? std::move(incoming_.at(position - 1)) : UniqueFd();
 }
 
-void Parcel::put_one(const SharedFile& file) {
-    bool is_served = file && ServedFile::behind(file->get());
-    (is_served ? served_ : held_).push_back(file);
-    put(is_served ? served_.size() : 0);
-    if (!is_served) file ? put(*file) : put(UniqueFd());
-}
-
-void Parcel::get_one(SharedFile& file) {
-    if (auto position = take<size_t>()) return void(file = served_.at(position - 1));
-    auto own = take<UniqueFd>();
-    file = own ? std::make_shared<UniqueFd>(std::move(own)) : nullptr;
+void Parcel::take_file(int64_t position, SharedFile& file) {
+    if (position > 0)
+        file = std::make_shared<UniqueFd>(std::move(incoming_.at(position - 1)));
+    else
+        file = position ? served_.at(-position - 1) : nullptr;
 }
 
 // The values travel in a memfd, because they may be more than a socket holds.

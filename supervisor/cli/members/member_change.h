@@ -13,7 +13,6 @@ struct SshChangeRequest {
     uint16_t version = kVersion;
     PublicKey member{};  // Any other machine is left alone.
     NodeChange change;
-    OMX_FIELDS(version, member, change)
 };
 
 struct MemberChange {

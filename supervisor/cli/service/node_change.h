@@ -10,7 +10,6 @@ struct NodeChange {
     Action action = Action::start;
     StuckGuests stuck = StuckGuests::keep;
     bool operator==(const NodeChange&) const = default;
-    OMX_FIELDS(action, stuck)
 };
 
 // These follow a member's name.

@@ -16,7 +16,6 @@ struct MoverOrder {
     LibraryRequest request;
     JobOptions options;
     bool trusts_other_users = false;
-    OMX_FIELDS(request, options, trusts_other_users)
 };
 
 }  // namespace

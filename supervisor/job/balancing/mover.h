@@ -12,7 +12,6 @@ struct LibraryRequest {
     int32_t caller = 0;
     bool is_confined = false;
     std::string text;
-    OMX_FIELDS(caller, is_confined, text)
 };
 
 // Does not wait. The mover answers on `socket`.

@@ -30,8 +30,6 @@ struct MemberOrder {
     JobIdentity identity;
     SaveSchedule saves;
     JobClocks clocks;
-    OMX_FIELDS(options, node, command_line, daemon, command, id, leader, is_listed, logs_stays, is_wide, recover,
-               settings, identity, saves, clocks)
 };
 
 class NodeSupervisors {

@@ -45,14 +45,12 @@ template <class Key>
 struct Amount {
     Key key{};
     float value = 0;
-    OMX_FIELDS(key, value)
 };
 
 struct Totals {
     std::vector<Amount<std::string>> cpu_s_by_node, cpu_s_by_reason, cpus_by_node;
     std::vector<Amount<Bottleneck>> cpu_s_by_bottleneck, wait_s;
     float calls_s = 0;
-    OMX_FIELDS(cpu_s_by_node, cpu_s_by_reason, cpus_by_node, cpu_s_by_bottleneck, wait_s, calls_s)
 };
 
 template <class Key>

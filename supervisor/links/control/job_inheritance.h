@@ -17,7 +17,6 @@ struct JobStanding {
     bool has_embedded_node = false;
     bool is_away = false;
     std::vector<CpuFeatures> cpu_suspects;  // As in CpuNeeds.
-    OMX_FIELDS(options, trusts_other_users, daemon, node, has_embedded_node, is_away, cpu_suspects)
 };
 
 struct JobInheritance {

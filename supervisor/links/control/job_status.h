@@ -33,7 +33,6 @@ struct OpenStay {
     HomePid pid;
     float earlier_cpu_s = 0;
     uint64_t calls = 0;
-    OMX_FIELDS(pid, earlier_cpu_s, calls)
 };
 
 struct JobStatus {
@@ -44,9 +43,6 @@ struct JobStatus {
     Bytes totals;                  // Of a JobSummary. Those of a job's supervisors add up.
     std::vector<OpenStay> guests;
     uint32_t node_cpus = 0;
-    OMX_FIELDS(identity, is_leader, tally, waiting, totals, guests, node_cpus)
-
-    void encode(Writer& out) const { codec::put(out, *this); }
 };
 
 }  // namespace omx

@@ -23,7 +23,6 @@ struct FindNode {
     uint64_t request = 0;
     NodeSpec node;
     Newcomer newcomer = Newcomer::migrant;
-    OMX_FIELDS(request, node, newcomer)
 };
 
 struct NodeFound {
@@ -31,14 +30,12 @@ struct NodeFound {
     SupervisorId supervisor = kLeader;
     std::string error;
     bool is_nodes_fault = false;
-    OMX_FIELDS(request, supervisor, error, is_nodes_fault)
 };
 
 // A new supervisor's first message to the leader.
 struct Started {
     std::string error;  // Empty: its node has taken the job.
     bool is_nodes_fault = false;
-    OMX_FIELDS(error, is_nodes_fault)
 };
 
 struct HandedThread {
@@ -50,7 +47,6 @@ struct HandedThread {
     user_regs_struct write_registers{};
     std::vector<iovec> write_pieces;
     uint64_t write_total = 0, write_done = 0;
-    OMX_FIELDS(parked, sleep, wait, interrupted_at, write_registers, write_pieces, write_total, write_done)
 };
 
 struct HandedProcess {
@@ -75,7 +71,6 @@ struct HandedProcess {
     std::vector<UsedFrame> cpu_time;
     RemoteUsage usage;
     Bytes saved;  // By the components, as a Parcel.
-    OMX_FIELDS(pid, threads, why, facts, steering, cpu_needs, cpu_time, usage, saved)
 };
 
 // What the supervisor that takes processes is to do with the first of them.
@@ -99,18 +94,15 @@ struct Handover {
     uint64_t number = 0;
     Purpose purpose;
     std::vector<HandedProcess> processes;
-    OMX_FIELDS(number, purpose, processes)
 };
 
 struct HandoverDone {
     uint64_t number = 0;
-    OMX_FIELDS(number)
 };
 
 // A process that was handed over to await a request will not be handed back.
 struct MoveSettled {
     HomePid pid;
-    OMX_FIELDS(pid)
 };
 
 // To the supervisor of its parent, before that can wait for it.
@@ -118,20 +110,17 @@ struct ChildEnded {
     HomePid pid, parent;
     NodeUsage used;     // With its descendants.
     pid_t seen_id = 0;  // What its parent calls it.
-    OMX_FIELDS(pid, parent, used, seen_id)
 };
 
 // To the supervisor of that process. Answered by a ProcAnswer.
 struct ProcQuery {
     uint64_t id = 0;
     ProcPath path;
-    OMX_FIELDS(id, path)
 };
 
 struct ProcAnswer {
     uint64_t id = 0;
     std::vector<char> text;  // Empty: home's own file has to do.
-    OMX_FIELDS(id, text)
 };
 
 enum class Notice : uint8_t {
@@ -147,25 +136,20 @@ enum class Notice : uint8_t {
 struct Answer {
     uint64_t question = 0;
     bool is_yes = false;
-    OMX_FIELDS(question, is_yes)
 };
 
 // For the job's stderr, which only the leader keeps open if it is a pipe.
 struct Line {
     std::string text;
-    OMX_FIELDS(text)
 };
 
 // To the leader, which keeps the job's warnings few.
 struct ExposureWarning {
     std::string text;
-    OMX_FIELDS(text)
 };
 
 // To all. A process is lost, and its policy has lost = "job".
-struct KillJob {
-    OMX_FIELDS()
-};
+struct KillJob {};
 
 // Of a job with --save-to. The first three go to the leader, and the others come from there.
 enum class SaveNotice : uint8_t { save_now, command_ends, interrupted, saved, not_saved, check_guests };
@@ -173,7 +157,6 @@ enum class SaveNotice : uint8_t { save_now, command_ends, interrupted, saved, no
 // To the leader: why the job could not be saved now.
 struct SaveObstacle {
     std::string reason;
-    OMX_FIELDS(reason)
 };
 
 struct GroupMessage {
@@ -183,9 +166,6 @@ struct GroupMessage {
     SupervisorId from = kLeader, to = kLeader;
     uint64_t question = 0;  // Not 0: the sender waits for an Answer.
     Body body;
-    OMX_FIELDS(from, to, question, body)
-
-    void encode(Writer&) const;
 };
 
 }  // namespace omx

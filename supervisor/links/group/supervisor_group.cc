@@ -26,8 +26,6 @@ UniqueFd duplicate(int fd) { return UniqueFd(fcntl(fd, F_DUPFD_CLOEXEC, STDERR_F
 
 }  // namespace
 
-void GroupMessage::encode(Writer& out) const { codec::put(out, *this); }
-
 SupervisorGroup::SupervisorGroup(GroupSetup setup, Loop& loop, Hooks hooks)
     : loop_(loop),
       hooks_(std::move(hooks)),

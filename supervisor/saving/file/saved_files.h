@@ -3,7 +3,7 @@
 #pragma once
 #include <variant>
 
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 #include "protocol/wire/frames.h"
 
 namespace omx {
@@ -22,7 +22,6 @@ struct RawText {
 struct PageRun {
     uint64_t at = 0;
     uint32_t slot = 0, count = 0;
-    OMX_FIELDS(at, slot, count)
 };
 using PageRuns = std::vector<PageRun>;  // They ascend.
 
@@ -31,7 +30,6 @@ struct ChangeStamp {
     uint64_t inode = 0, bytes = 0;
     int64_t mtime_ns = 0, ctime_ns = 0;
     bool is_distinct = false;
-    OMX_FIELDS(inode, bytes, mtime_ns, ctime_ns, is_distinct)
 
     [[nodiscard]] bool proves_unchanged(const ChangeStamp& now) const {
         return is_distinct &&
@@ -48,7 +46,6 @@ struct SavedDataFile {
     bool has_copy = false;  // A reboot may delete it.
     uint32_t mode = 0;
     PageRuns copy;
-    OMX_FIELDS(path, stamp, digest, is_output, has_copy, mode, copy)
 };
 
 // A named semaphore that only the job uses is a part of its memory, so a restore always puts it back.
@@ -61,14 +58,12 @@ struct SavedLibrary {
     RawText path;
     uint64_t bytes = 0;
     PageRuns pages;
-    OMX_FIELDS(path, bytes, pages)
 };
 
 // Only opened again: a directory, /dev/null, a file of /proc, or anything by O_PATH.
 struct SavedPath {
     RawText path;
     uint64_t listed_inode = 0;  // Of a directory that is being read, whose offsets mean nothing in a copy.
-    OMX_FIELDS(path, listed_inode)
 };
 
 // Shared anonymous memory, a memfd, or a deleted file.
@@ -77,7 +72,6 @@ struct SavedUnnamedFile {
     uint64_t bytes = 0;
     uint32_t mode = 0, seals = 0;
     PageRuns pages;
-    OMX_FIELDS(name, directory, bytes, mode, seals, pages)
 };
 
 struct SavedPipe {
@@ -85,7 +79,6 @@ struct SavedPipe {
     uint32_t capacity = 0;
     RawText content;
     bool awaits_writer = false;  // It has never had one, so poll reports no hang-up.
-    OMX_FIELDS(path, capacity, content, awaits_writer)
 };
 
 struct SavedSocketEnd {
@@ -93,26 +86,22 @@ struct SavedSocketEnd {
     timeval send_time_out{}, receive_time_out{};
     uint8_t shutdown = 0;  // 1: no more is received. 2: no more is sent.
     std::vector<RawText> unread;
-    OMX_FIELDS(send_bytes, receive_bytes, passes_credentials, send_time_out, receive_time_out, shutdown, unread)
 };
 
 struct SavedSocketPair {
     int32_t type = 0;
     SavedSocketEnd first, second;
-    OMX_FIELDS(type, first, second)
 };
 
 // A Unix socket that listens, and has no connection waiting.
 struct SavedListener {
     int32_t type = 0, backlog = 0;
     RawText address;
-    OMX_FIELDS(type, backlog, address)
 };
 
 struct SavedEventFd {
     uint64_t count = 0;
     bool is_semaphore = false;
-    OMX_FIELDS(count, is_semaphore)
 };
 
 struct SavedTimerFd {
@@ -120,29 +109,23 @@ struct SavedTimerFd {
     bool is_absolute = false;  // Then `value` is a time of the calendar, and otherwise what was left.
     timespec value{}, interval{};
     uint64_t ticks = 0;
-    OMX_FIELDS(clock, is_absolute, value, interval, ticks)
 };
 
 struct SavedSignalFd {
     uint64_t mask = 0;
-    OMX_FIELDS(mask)
 };
 
 struct SavedPidFd {
     pid_t pid = 0;
-    OMX_FIELDS(pid)
 };
 
 // Its interest list is with the descriptors.
-struct SavedEpoll {
-    OMX_FIELDS()
-};
+struct SavedEpoll {};
 
 // A terminal or a standard stream that leads out of the job. It becomes that of `omxsup restore`.
 struct SavedStream {
     static constexpr uint8_t kTerminal = 3;
     uint8_t number = 0;
-    OMX_FIELDS(number)
 };
 
 using SavedObject =
@@ -154,7 +137,6 @@ struct SavedLock {
     Kind kind{};
     bool is_exclusive = false;
     int64_t start = 0, length = 0;
-    OMX_FIELDS(kind, is_exclusive, start, length)
 };
 
 // An open file description, which several descriptors may share.
@@ -164,14 +146,12 @@ struct SavedOpenFile {
     int32_t flags = 0;
     int64_t offset = 0;
     std::vector<SavedLock> locks;
-    OMX_FIELDS(object, is_second_end, flags, offset, locks)
 };
 
 struct SavedEpollItem {
     int32_t number = 0;
     uint32_t events = 0;
     uint64_t data = 0;
-    OMX_FIELDS(number, events, data)
 };
 
 struct SavedDescriptor {
@@ -181,7 +161,6 @@ struct SavedDescriptor {
     // What only its process can set.
     std::vector<SavedLock> locks;
     std::vector<SavedEpollItem> watched;
-    OMX_FIELDS(number, file, closes_on_exec, locks, watched)
 };
 
 }  // namespace omx

@@ -18,7 +18,6 @@ struct SavedThread {
     uint64_t timer_slack_ns = 0;
     bool has_no_new_privileges = false;
     CpuTimeUsed cpu;
-    OMX_FIELDS(name, death_signal, io_priority, timer_slack_ns, has_no_new_privileges, cpu)
 };
 
 // Of timer_create.
@@ -27,7 +26,6 @@ struct SavedTimer {
     uint64_t value = 0;
     pid_t thread = 0;
     itimerspec setting{};
-    OMX_FIELDS(id, clock, notify, signal, value, thread, setting)
 };
 
 struct SavedProcess {
@@ -66,7 +64,6 @@ struct SavedOptions {
     std::vector<std::string> nodes;
     bool saves_itself = false, saves_secrets = false;
     uint32_t save_every_s = 0;
-    OMX_FIELDS(is_wide, is_locked, recover, task_memory_bytes, nodes, saves_itself, saves_secrets, save_every_s)
 };
 
 struct SavedMachine {
@@ -74,7 +71,6 @@ struct SavedMachine {
     CpuFeatures cpu{};
     uint32_t cpus = 0;
     int64_t realtime_ns = 0, monotonic_ns = 0, raw_ns = 0, boottime_ns = 0;  // As the job saw them.
-    OMX_FIELDS(name, boot_id, kernel, release, cpu, cpus, realtime_ns, monotonic_ns, raw_ns, boottime_ns)
 };
 
 struct SavedJob {

@@ -8,21 +8,18 @@ namespace omx {
 // It goes on at the lowest pid if `last` is below `first`.
 struct PidRange {
     pid_t first = 0, last = 0;
-    OMX_FIELDS(first, last)
 };
 
 // It outlasts restores.
 struct JobPast {
     int64_t began_ns = 0;  // Unix time.
     std::vector<PidRange> pids;
-    OMX_FIELDS(began_ns, pids)
 };
 
 struct SearchedDirectory {
     RawText path;
     uint64_t inode = 0;
     bool is_temporary = false;
-    OMX_FIELDS(path, inode, is_temporary)
 };
 
 // A file, directory or symbolic link that has changed between the job's start and the save.
@@ -32,21 +29,18 @@ struct NotedFile {
     uint64_t bytes = 0;
     int64_t mtime_ns = 0;
     PageDigest digest{};  // Zeroes if it has not been read.
-    OMX_FIELDS(path, type, bytes, mtime_ns, digest)
 };
 
 struct FileSearch {
     std::vector<SearchedDirectory> directories;
     std::vector<NotedFile> files;
     bool is_complete = true;
-    OMX_FIELDS(directories, files, is_complete)
 };
 
 // A process outside the job had this output open for writing.
 struct SharedOutput {
     uint32_t object = 0;
     bool has_other_writer = false;  // Otherwise they only wait, as the script does that has started the job.
-    OMX_FIELDS(object, has_other_writer)
 };
 
 struct SavedNotes {
@@ -55,7 +49,6 @@ struct SavedNotes {
     std::vector<SharedOutput> shared_outputs;
     RawText last_line;  // What omxsup has written to the job's stderr after this save.
     RawText own_file;   // Of --save-to.
-    OMX_FIELDS(past, search, shared_outputs, last_line, own_file)
 };
 
 }  // namespace omx

@@ -14,7 +14,6 @@ struct FreezeTerms {
     pid_t saver = 0;
     bool is_automatic = false, includes_secrets = false;
     bool tries_again = false;  // The saver comes back after it has closed this connection.
-    OMX_FIELDS(version, saver, is_automatic, includes_secrets, tries_again)
 };
 
 // The text of a step's last answer. A supervisor before release 0.4 answers without it.
@@ -26,7 +25,6 @@ constexpr std::string_view kSecrets = ", so it may hold secrets; --save-secrets 
 struct ProcessDump {
     SavedProcess process;  // Without memory and files.
     Ranges holes;          // Of its large shared anonymous mappings. Reading them would fill them.
-    OMX_FIELDS(process, holes)
 };
 
 using StandardStreams = std::array<FileId, 3>;
@@ -42,9 +40,6 @@ struct FreezeReport {
     HomePid command;
     StandardStreams streams{};
     std::vector<ProcessDump> dumps;  // Each has a frame of its own.
-    OMX_FIELDS(processes, options, own_file, command, streams, dumps)
-
-    void encode(Writer& out) const { codec::put(out, *this); }
 };
 
 // A supervisor starts `omxsup` with this argument. Its descriptor 0 takes the reason of a failure, or kSaveSucceeded
@@ -61,7 +56,6 @@ struct SaverOrder {
     RawText file;
     bool includes_secrets = false;
     StandardStreams streams{};  // Only for a check.
-    OMX_FIELDS(task, job, file, includes_secrets, streams)
 };
 
 }  // namespace omx

@@ -34,7 +34,6 @@ struct BuildReport {
     RawText error;
     ParkedJob parked;
     JobClocks clocks;
-    OMX_FIELDS(error, parked, clocks)
 };
 
 // What the init has from the process that has started it.

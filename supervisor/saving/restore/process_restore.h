@@ -14,7 +14,6 @@ using CapabilitySets = std::array<__user_cap_data_struct, 2>;
 struct ParkedJob {
     std::vector<ParkedThread> threads;
     std::vector<LeftAsleep> asleep;
-    OMX_FIELDS(threads, asleep)
 };
 
 Status restore_threads(BlankProcess&);
