@@ -53,8 +53,8 @@ Result<RegionKind> kind_of(const MapsEntry& e) {
 
 class Capture {
 public:
-    Capture(const ProcDir& process, const FileRegistrar& registrar, const FoundFiles& found, int memory_fd, int pagemap_fd)
-        : files_(process, registrar, found), own_(memory_fd, pagemap_fd) {}
+    Capture(const ProcDir& process, const FileRegistrar& registrar, const FoundFiles& found, int memory_fd, const PageMap& pages)
+        : files_(process, registrar, found), own_(memory_fd, pages) {}
 
     Status add(const MapsEntry& e) {
         if (e.is_kernels_data()) return {};
@@ -103,10 +103,9 @@ Status capture_memory(const ProcDir& process, const FileRegistrar& registrar, co
     if (!maps) return std::unexpected(maps.error());
     auto memory = process.open_file("mem", O_RDONLY);
     if (!memory) return std::unexpected(memory.error());
-    auto pagemap = process.open_file("pagemap", O_RDONLY);
-    if (!pagemap) return std::unexpected(pagemap.error());
+    const PageMap pages(OMX_VALUE(process.open_file("pagemap", O_RDONLY)));
 
-    Capture capture(process, registrar, found, memory->get(), pagemap->get());
+    Capture capture(process, registrar, found, memory->get(), pages);
     for (const auto& e : *maps) OMX_TRY(capture.add(e));
     capture.finish(image);
     for (const auto& e : *maps)

@@ -1,6 +1,5 @@
 #include "loader/dump/own_pages.h"
 #include "loader/image/image_check.h"
-#include "loader/pages/page_source.h"
 #include <algorithm>
 #include <unistd.h>
 
@@ -28,15 +27,10 @@ void read_file_page(int fd, uint64_t offset, Page& page) {
 
 Status OwnPages::collect(const Region& region, int file_fd, bool everything) {
     region_runs_at_ = runs_.size();
-    std::array<uint64_t, 4096> words;       // 16 MiB of address space a time
-    for (uint64_t at = region.start; at < region.end;) {
-        size_t count = std::min<size_t>((region.end - at) / kPage, words.size());
-        auto got = ::pread(pagemap_fd_, words.data(), count * 8, static_cast<off_t>(at / kPage * 8));
-        if (got != static_cast<ssize_t>(count * 8)) return fail_errno("page map", got < 0 ? errno : EIO);
-        for (size_t i = 0; i < count; i++)
-            if (everything || is_own_page(words[i])) OMX_TRY(collect_page(region, at + i * kPage, file_fd, everything));
-        at += count * kPage;
-    }
+    Ranges pages{{region.start, region.end}};
+    if (!everything) pages = OMX_VALUE(pages_.select(pages, is_own_page));
+    for (auto [at, end] : pages)
+        for (; at < end; at += kPage) OMX_TRY(collect_page(region, at, file_fd, everything));
     return {};
 }
 

@@ -1,13 +1,14 @@
 // Which bytes of a stopped process differ from what its mappings would hold by themselves.
 #pragma once
 #include "loader/image/image.h"
+#include "loader/procfs/page_map.h"
 
 namespace omx {
 
 class OwnPages {
 public:
-    // Borrowed descriptors of /proc/PID/{mem,pagemap}.
-    OwnPages(int memory_fd, int pagemap_fd) : memory_fd_(memory_fd), pagemap_fd_(pagemap_fd) {}
+    // Both are borrowed. `memory_fd` is /proc/PID/mem.
+    OwnPages(int memory_fd, const PageMap& pages) : memory_fd_(memory_fd), pages_(pages) {}
 
     // For `file_fd`: the file cannot be compared with, so the process's own pages are added whole.
     static constexpr int kUnreadFile = -2;
@@ -22,7 +23,8 @@ private:
     Status collect_page(const Region&, uint64_t address, int file_fd, bool everything);
     void add(uint64_t address, View bytes);
 
-    int memory_fd_, pagemap_fd_;
+    int memory_fd_;
+    const PageMap& pages_;
     std::vector<Run> runs_;
     size_t region_runs_at_ = 0;     // runs of earlier regions: never joined with
     Bytes bytes_;

@@ -1,6 +1,5 @@
 #include "loader/pages/family.h"
 
-#include <fcntl.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
@@ -12,44 +11,14 @@
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "loader/pages/page_digests.h"
-#include "loader/pages/page_source.h"
 #include "loader/procfs/maps.h"
+#include "loader/procfs/page_map.h"
 #include "loader/procfs/proc_files.h"
 
 namespace omx {
 namespace {
 
 constexpr uint64_t kLeastFamilyBytes = 8 << 20;
-
-UniqueFd pagemap_of(HomePid pid) {
-    auto process = ProcDir::open(pid);
-    return process ? process->open_file("pagemap", O_RDONLY).value_or(UniqueFd()) : UniqueFd();
-}
-
-bool is_shared_page(uint64_t word) {
-    constexpr uint64_t kPresent = 1ULL << 63, kOfFile = 1ULL << 61, kExclusive = 1ULL << 56;
-    return (word & (kPresent | kOfFile | kExclusive)) == kPresent;
-}
-
-bool read_pagemap(int pagemap, uint64_t address, std::span<uint64_t> words) {
-    auto offset = static_cast<off_t>(address / kPage * sizeof(uint64_t));
-    return std::cmp_equal(pread(pagemap, words.data(), words.size_bytes(), offset), words.size_bytes());
-}
-
-void add_shared_pages(int pagemap, const Ranges& present, Ranges& shared) {
-    constexpr uint64_t kWordsPerRead = 4096;
-    std::vector<uint64_t> words;
-    for (auto [at, end] : present) {
-        while (at < end) {
-            words.resize(std::min(kWordsPerRead, (end - at) / kPage));
-            if (!read_pagemap(pagemap, at, words)) return;
-            for (auto word : words) {
-                if (is_shared_page(word)) append(shared, {at, at + kPage});
-                at += kPage;
-            }
-        }
-    }
-}
 
 // In pagemap the kernel's page of zeroes looks shared too. In this file it does not.
 bool has_relatives(HomePid pid) {
@@ -89,11 +58,9 @@ uint64_t lineage_of(HomePid pid) {
 }
 
 Ranges shared_pages(HomePid pid, const Ranges& ranges) {
-    auto pagemap = ranges.empty() ? UniqueFd() : pagemap_of(pid);
-    Ranges shared;
-    for (auto range : ranges)
-        add_shared_pages(pagemap.get(), pages_in(pagemap.get(), range).value_or(Ranges()), shared);
-    return shared;
+    if (ranges.empty()) return {};
+    PageMap pages(HomeTid(pid.value));
+    return pages.select(pages.existing(ranges).value_or(Ranges()), is_shared_page).value_or(Ranges());
 }
 
 Ranges lazily_freed(HomePid pid) {
@@ -118,13 +85,13 @@ Family family_of(HomePid pid, std::span<const Room> rooms) {
     if (rooms.empty() || !has_relatives(pid)) return {};
     static const auto seed = new_digest_seed();
     Family family{.lineage = lineage_of(pid), .seed = seed};
-    auto pagemap = pagemap_of(pid);
+    PageMap pages(HomeTid(pid.value));
     auto split = split_mappings(pid);
     uint64_t bytes = 0;
     for (const auto& room : rooms) {
         if (overlaps(split, room.range)) continue;
-        Ranges present = pages_in(pagemap.get(), room.range).value_or(Ranges()), shared;
-        add_shared_pages(pagemap.get(), present, shared);
+        auto present = pages.existing({room.range}).value_or(Ranges());
+        auto shared = pages.select(present, is_shared_page).value_or(Ranges());
         if (bytes_of(shared) <= bytes_of(present) / kLeastShareOneIn) continue;
         family.rooms.push_back(room.range);
         bytes += bytes_of(shared);
@@ -134,16 +101,17 @@ Family family_of(HomePid pid, std::span<const Room> rooms) {
 
 SharingSample sample_sharing(HomePid pid, const Ranges& ranges) {
     constexpr uint64_t kSamples = 64;
-    auto pagemap = pagemap_of(pid);
+    PageMap pages(HomeTid(pid.value));
     // A fixed stride could coincide with the program's own.
     static std::minstd_rand random(static_cast<unsigned>(getpid()));
     uint64_t mean_step = std::max<uint64_t>(1, bytes_of(ranges) / kPage / kSamples), offset = 0;
     SharingSample sample;
     for (auto [start, end] : ranges) {
         for (; offset < end - start; offset += (mean_step / 2 + 1 + random() % mean_step) * kPage) {
-            uint64_t word = 0;
-            if (!read_pagemap(pagemap.get(), start + offset, {&word, 1})) return {};
-            sample.present += is_own_page(word), sample.shared += is_shared_page(word);
+            auto word = pages.word_at(start + offset);
+            if (!word) return {};
+            sample.present += is_own_page(*word);
+            sample.shared += is_shared_page(*word);
         }
         offset -= end - start;
     }

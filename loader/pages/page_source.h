@@ -1,84 +1,72 @@
-// The pages of a stopped process that are its own, run by run: so much memory as one likes, without ever holding it.
+// Reads the pages that are a process's own, run by run, and so never holds much of its memory.
 #pragma once
-#include "loader/os/address_gaps.h"
-#include "protocol/base/bytes.h"
-#include "protocol/base/result.h"
-#include "protocol/base/types.h"
-#include "protocol/base/unique_fd.h"
 #include <array>
+#include <deque>
 #include <functional>
 #include <memory>
-#include <optional>
-#include <vector>
+
+#include "loader/procfs/page_map.h"
+#include "protocol/base/bytes.h"
 
 namespace omx {
 
 class PageDigests;
-class ProcDir;
-
-// Pages that nobody may touch, by MADV_GUARD_INSTALL: no mapping of their own shows them. None on kernels that don't tell
-// (before Linux 6.16).
-std::vector<AddressRange> guards_of(const ProcDir&);
 
 struct PageRange {
     uint64_t start = 0, end = 0;
-    bool everything = false;           // shared memory: the page tables don't tell what is in it
-    bool of_file = false;              // where a page of zeroes isn't what would be there by itself
-    bool written_only = false;         // since a Precopy has looked last
-    std::shared_ptr<PageDigests> there{};          // what the other side has of them already
+    bool everything = false;               // The page tables are not asked which pages exist.
+    bool of_file = false;                  // A page of zeroes is not what the destination has anyway.
+    bool written_only = false;             // Only the pages that a WriteTracker shows as dirty.
+    std::shared_ptr<PageDigests> there{};  // What the destination has already.
+
+    [[nodiscard]] PageRange part(AddressRange range) const {
+        return {range.start, range.end, everything, of_file, written_only, there};
+    }
 };
 
-// The pages in a range that are there, or swapped out. `pagemap`: the process's file of that name.
-Result<std::vector<AddressRange>> pages_in(int pagemap, AddressRange, bool may_scan = true);
-
-// A word of /proc/PID/pagemap says that a page of the process's own is there, or swapped out: not a file's, not shared.
-bool is_own_page(uint64_t pagemap_word);
+// Removes the parts that lie in `wanted`, and returns them.
+std::vector<PageRange> take_parts(std::vector<PageRange>&, const Ranges& wanted);
 
 class PageSource {
 public:
-    static Result<PageSource> open(HomeTid, std::vector<PageRange>);
-    struct Run {                                           // valid until the next one is asked for
+    struct Run {
         uint64_t address = 0;
         View bytes;
-        void trim();                                       // pages of zeroes at both ends are there by themselves
     };
-    // Is shown all that is read, in order, whether it is given or not.
-    void show(std::function<void(Run)> to) { shown_to_ = std::move(to); }
+    static Result<PageSource> open(HomeTid, const std::vector<PageRange>&);
+
     // For the child of a vfork, whose parent's other threads may unmap memory meanwhile.
     void skip_vanished_pages() { skips_vanished_ = true; }
     // Its failure takes the place of the end.
     void check_at_end(std::function<Status()> check) { final_check_ = std::move(check); }
-    // The next run of at most `most_bytes`, without pages of zeroes at its ends, but for those of files. nullopt: that
-    // was all. An empty one: it has compared pages for a while, and the other side has them all.
+    // Those of these pages that have not been read yet never will be.
+    void leave_out(const Ranges&);
+
+    // The next run of at most `most_bytes`, which is valid until the next call, or nothing at the end. It is empty if
+    // pages have been compared for a while, and the destination has them all.
     Result<std::optional<Run>> next(size_t most_bytes);
-    // Whether all that has been shown has been seen to.
-    bool is_between_reads() const { return to_compare_.bytes.empty(); }
+    [[nodiscard]] uint64_t read_bytes() const { return read_bytes_; }
 
 private:
-    PageSource(HomeTid tid, UniqueFd memory, UniqueFd pagemap, std::vector<PageRange> ranges)
-        : tid_(tid), memory_(std::move(memory)), pagemap_(std::move(pagemap)), ranges_(std::move(ranges)) {}
-    Status look_ahead();
-    Result<bool> scan();
-    Result<size_t> read(uint64_t address, size_t bytes);
-    Run next_news();
-    bool has_alone(uint64_t address, size_t bytes) const;
+    // On some CPUs a copy to a slightly greater offset in the page is much slower.
+    struct alignas(4096) Page {
+        std::array<std::byte, 4096> bytes;
+    };
+    PageSource(HomeTid tid, UniqueFd memory) : tid_(tid), memory_(std::move(memory)), pages_(tid) {}
+    [[nodiscard]] Result<Ranges> pages_of(const PageRange&) const;
+    Result<View> read(uint64_t address, size_t bytes);
 
     HomeTid tid_;
-    UniqueFd memory_, pagemap_;
+    UniqueFd memory_;
+    PageMap pages_;
     std::vector<PageRange> ranges_;
-    size_t range_ = 0;                 // that is being looked through,
-    uint64_t at_ = 0;                  // from here on
-    std::vector<AddressRange> found_;  // pages there that are to be sent
-    size_t next_found_ = 0;
-    bool everything_ = false, of_file_ = false;    // of the range that they are in
-    std::shared_ptr<PageDigests> there_;           // likewise
-    Run to_compare_;                               // in buffer_
-    bool skips_vanished_ = false;
-    bool can_scan_ = true;             // PAGEMAP_SCAN, Linux 6.7
-    // Aligned as its source is: on some CPUs a copy to a slightly greater offset in the page is much slower.
-    struct alignas(4096) Page { std::array<std::byte, 4096> bytes; };
+    size_t next_range_ = 0;
+    PageRange range_;                 // It is being read,
+    std::deque<AddressRange> found_;  // and these of its pages are left.
+    Run to_compare_;
     std::vector<Page> buffer_;
-    std::function<void(Run)> shown_to_;
+    uint64_t read_bytes_ = 0;
+    bool skips_vanished_ = false;
     std::function<Status()> final_check_;
 };
 

@@ -15,9 +15,9 @@ void leave_out_sent(std::vector<PageRange>& own, const std::vector<Region>& regi
         auto& gone = sent[files[static_cast<size_t>(g.file)].inode];
         std::erase_if(own, [&](auto& r) { return r.start == g.start; });
         uint64_t end = g.file_offset + (g.end - g.start);
-        for (auto [from, to] : gone.within(g.file_offset, end))
+        for (auto [from, to] : without({{g.file_offset, end}}, gone))
             own.push_back({g.start + (from - g.file_offset), g.start + (to - g.file_offset), true});
-        gone.take(g.file_offset, end);
+        gone = united(gone, {{g.file_offset, end}});
     }
 }
 

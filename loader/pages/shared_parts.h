@@ -36,7 +36,7 @@ bool write_shared(const SharedPart&, uint64_t address, View);
 
 // Memory that several processes share, by the inode that they name it by, goes with the first of them, however they have mapped
 // it: what of it is in `sent` is taken out of a process's `own` pages, and the rest added to `sent`.
-using SentMemory = std::unordered_map<uint64_t, AddressGaps>;
+using SentMemory = std::unordered_map<uint64_t, Ranges>;
 void leave_out_sent(std::vector<PageRange>& own, const std::vector<Region>&, const std::vector<FileKey>&, SentMemory& sent);
 
 }  // namespace omx

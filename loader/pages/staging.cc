@@ -3,7 +3,7 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
-#include "loader/pages/shared_parts.h"
+#include <algorithm>
 
 namespace omx {
 
@@ -29,12 +29,9 @@ std::optional<StagedRange> stage(AddressRange range, bool no_reserve, AddressGap
     return StagedRange{range.start, range.end, *free + kHugePage + (range.start - *free) % kHugePage, no_reserve};
 }
 
-bool write_staged(const Staging& staging, uint64_t address, View data,
-                  const std::function<bool(uint64_t, View)>& write) {
-    auto write_there = [&](const StagedRange& staged, uint64_t at, View part) {
-        return write(staged.at + (at - staged.start), part);
-    };
-    return fill_parts(staging, address, data, write_there, write);
+MemoryCall map_room(AddressRange range, bool no_reserve) {
+    uint64_t flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE | (no_reserve ? MAP_NORESERVE : 0);
+    return {SYS_mmap, {range.start, range.end - range.start, PROT_READ | PROT_WRITE, flags, ~uint64_t{0}, 0}};
 }
 
 Result<Unstaging> unstage(const Staging& staging, std::span<const Region> regions, const Ranges& valid) {

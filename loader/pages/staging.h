@@ -3,7 +3,6 @@
 // (docs/internals/families.md).
 #pragma once
 #include <array>
-#include <functional>
 #include <span>
 
 #include "loader/image/image.h"
@@ -39,8 +38,7 @@ Ranges ranges_of(const Staging&);
 const StagedRange* find_staged(const Staging&, AddressRange);
 // Finds room in the staging area, and takes it. Huge pages keep their alignment there.
 std::optional<StagedRange> stage(AddressRange, bool no_reserve, AddressGaps& taken);
-// Writes to the staging area where that stands in for the address.
-bool write_staged(const Staging&, uint64_t address, View, const std::function<bool(uint64_t, View)>& write);
+MemoryCall map_room(AddressRange, bool no_reserve);
 
 struct Unstaging {
     std::vector<MemoryCall> calls;  // They leave nothing in the staging area.

@@ -1,7 +1,8 @@
 // /proc/PID/maps, line by line.
 #include "loader/procfs/maps.h"
 #include "loader/os/process_locks.h"
-#include "loader/pages/page_source.h"
+#include "loader/image/image_check.h"
+#include "loader/procfs/page_map.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/procfs/smaps.h"
 #include "loader/os/task_status.h"
@@ -180,7 +181,11 @@ Result<std::vector<MapsEntry>> read_smaps(const ProcDir& process) {
         auto end = n == 0 ? used : text.find('\n', std::min(text.rfind(kFlags), used)) + 1;    // of the last whole one
         OMX_TRY(add_entries(text.substr(0, end), entries));
         if (n == 0 && !may_have_guards(entries)) return entries;
-        if (n == 0) return cut_at_guards(std::move(entries), guards_of(process));
+        if (n == 0) {
+            // No mapping shows the pages of MADV_GUARD_INSTALL, and before Linux 6.16 this scan does not either.
+            PageMap pages(process.open_file("pagemap", O_RDONLY).value_or(UniqueFd()));
+            return cut_at_guards(std::move(entries), pages.scan({{0, kUserEnd}}, {.any_of = PageScan::kGuard}).value_or(Ranges()));
+        }
         std::ranges::copy(text.substr(end), buffer.begin());
         used -= end;
         if (used == buffer.size()) buffer.resize(2 * used);

@@ -79,7 +79,7 @@ void Restorer::take_in(std::unique_ptr<Restore> restore) {
     auto& r = *restore;
     if (auto p = guests_.process(r.pid)) {
         p->awaited = false;
-        if (p->rooms) p->rooms->stop_filling();
+        if (p->rooms) p->rooms->stop_preparing();
     }
     restores_[r.pid] = std::move(restore);
     auto image = Image::decode(View(r.body));
@@ -291,8 +291,7 @@ void Restorer::on_stub_call(Thread& t, uint64_t notification, uint32_t nr, const
     if (auto watch = static_cast<int64_t>(args[1]); setup_.precopy && setup_.write_tracking && watch >= 0)
         p.userfault = take_descriptor(t.tid, static_cast<int>(watch)).value_or(UniqueFd());
     if (families_.holds_stub(p)) return void(p.wants_plan = notification);
-    if (p.rooms && p.awaited && p.rooms->filler && !p.rooms->given) return destination_.give_rooms(p, notification);
-    if (p.rooms && p.rooms->decided && !p.rooms->there) destination_.rooms_decided(p, args[0] == 0);
+    if (destination_.gives_rooms(p, notification, args[0] == 0)) return;
     auto it = restores_.find(p.pid);
     if (it == restores_.end() || !it->second->complete) p.wants_plan = notification;
     else hand_plan(p, notification);
@@ -311,7 +310,7 @@ Status Restorer::hand_plan(Process& p, Restore& r, uint64_t notification) {
     p.folds_cpus = setup_.numbering && !setup_.numbering->needs_real_numbers(r.image, files);
     if (r.arrives && !p.folds_cpus && !setup_.scheduling->can_confine()) return fail(std::string(kNeedsRealCpuNumbers));
     own.island_code = fast_path_.island_code();
-    auto staged = families_.unstaging(p, r.image, r.in_place);
+    auto staged = p.rooms ? p.rooms->unstage(r.image.regions, r.in_place) : Unstaging();
     if (!staged) return std::unexpected(staged.error());
     families_.forget(p.pid);
     auto& rseq = r.image.threads.front().rseq;

@@ -66,13 +66,16 @@ void MigrationDestination::on_expect(const ExpectFrame& frame) {
     auto p = guests_.process(frame.pid);
     bool can_have_rooms = setup_.rooms && !frame.rooms.empty() && p && p->awaited && !p->rooms;
     if (!can_have_rooms) {
-        if (p && p->rooms) p->rooms->there = false, p->rooms->stop_filling();     // those were others, of a journey that was called off
+        if (p && p->rooms) {                   // those were others, of a journey that was called off
+            p->rooms->stop_preparing();
+            p->rooms->refuse();
+        }
         return one_more();
     }
-    p->rooms = std::make_unique<RoomsAhead>(frame, link_, one_more);
-    if (frame.family) families_.expect(p->pid, frame.family);
+    p->rooms = std::make_unique<ArrivingRooms>(frame, bool(frame.family), [one_more](bool) { one_more(); });
+    if (frame.family) families_.expect(*p, frame.family);
     if (*missing == 1) families_.on_files_present(p->pid);
-    if (p->wants_plan && !frame.family) give_rooms(*p, *std::exchange(p->wants_plan, std::nullopt));
+    if (p->wants_plan && !frame.family) gives_rooms(*p, *p->wants_plan, true);
 }
 
 void MigrationDestination::take_early_expects() {
@@ -320,7 +323,7 @@ bool MigrationDestination::sleep_broken_off(Thread& t, user_regs_struct& regs) {
 
 void MigrationDestination::join(GuestRegistry& registry) {
     registry.add({.forget = [this](Process& p, ProgramEnd end) {
-        if (end == ProgramEnd::exit && p.rooms) rooms_decided(p, false);
+        if (end == ProgramEnd::exit && p.rooms) p.rooms->refuse();
         if (end == ProgramEnd::exit) families_.forget(p.pid);
     }});
 }

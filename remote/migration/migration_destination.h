@@ -1,5 +1,5 @@
 // The node's side of a migration to it: it receives a running process's pages and recreates its threads. It owns the
-// list of pre-copies that arrive. It may call the services and the other core components.
+// list of pre-copies that are being prepared. It may call the services and the other core components.
 #pragma once
 #include <vector>
 
@@ -28,9 +28,9 @@ public:
     using Process = GuestProcess;
 
     MigrationDestination(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families,
-                         GuestClocks& clocks, Contents& contents, SharedCopies& shared_copies, PageKeeper& keeper,
-                         GuestInjector& injector, HomeSession& session, Timekeeper& timekeeper, GuestMappings& mappings,
-                         SignalMasks& masks, SignalDelivery& signals, Restorer& restorer)
+                         GuestClocks& clocks, Contents& contents, SharedCopies& shared_copies, GuestInjector& injector,
+                         HomeSession& session, Timekeeper& timekeeper, GuestMappings& mappings, SignalMasks& masks,
+                         SignalDelivery& signals, Restorer& restorer)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -39,7 +39,6 @@ public:
           clocks_(clocks),
           contents_(contents),
           shared_copies_(shared_copies),
-          keeper_(keeper),
           injector_(injector),
           session_(session),
           timekeeper_(timekeeper),
@@ -51,10 +50,9 @@ public:
     void join(GuestRegistry&);
     void open_route(PeerLinks&, const route::Accept&);
     void on_expect(const ExpectFrame&);
-    void give_rooms(Process&, uint64_t notification);
-    void rooms_decided(Process&, bool there);
+    bool gives_rooms(Process&, uint64_t notification, bool has_succeeded);
     void on_to_come(const ToComeFrame&);
-    bool fill_rooms();
+    bool offer_pages();
     void on_pages_ahead(const PagesFrame&);
     void on_arrival(const ArrivalFrame&);
     void on_pages(const PagesFrame&);
@@ -81,7 +79,6 @@ private:
     GuestClocks& clocks_;
     Contents& contents_;
     SharedCopies& shared_copies_;
-    PageKeeper& keeper_;
     GuestInjector& injector_;
     HomeSession& session_;
     Timekeeper& timekeeper_;
@@ -91,8 +88,8 @@ private:
     Restorer& restorer_;
 
     std::vector<ExpectFrame> expected_early_;  // These came before a stub could be made.
-    // Processes whose memory is being pre-copied to this node.
-    std::vector<HomePid> filling_;
+    // Processes whose source is being told which pages their stubs have.
+    std::vector<HomePid> offering_;
 };
 
 bool fill(GuestProcess&, uint64_t address, View);

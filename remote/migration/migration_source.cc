@@ -405,10 +405,8 @@ Status MigrationSource::send_home(Process& p) {
     OMX_TRY(setup_.cpu.convert_leaving(image, !asks_for_relay(p.homing->reason)));
     std::vector<AddressRange> in_place;
     p.homing->ahead = std::move(p.going_ahead);        // which watches it until all has gone
-    if (auto& ahead = p.homing->ahead; ahead && ahead->all_gone && ahead->reason == p.homing->reason) {
-        auto there = ahead->watch->settle(capture->own, capture->watched, image.regions);
-        if (there) in_place = std::move(*there);       // else all goes once more
-    }
+    if (auto& ahead = p.homing->ahead; ahead && ahead->reason == p.homing->reason)
+        in_place = ahead->copy.settle(capture->own, capture->watched, image.regions);
     p.homing->own = std::move(capture->own);
     p.homing->regions = image.regions;
     p.homing->files = image.files;
@@ -569,12 +567,6 @@ void MigrationSource::on_ready(const ReadyFrame& ready) {
     send_pages();
 }
 
-void MigrationSource::has_sent_all(Process& p) {
-    auto& h = *p.homing;
-    h.state.advance(MigrationPhase::transferred);
-    if (h.ahead && h.ahead->watch) keeper_.keep(p.pid, h.ahead->watch->take_kept());
-}
-
 bool MigrationSource::is_held_back(const Process& p) {
     return p.holds_pages_back || (&way_of_pages(p) != &link_ && way_of_pages(p).queued_bytes() >= kQueueBytes);
 }
@@ -595,7 +587,7 @@ void MigrationSource::send_pages() {
             }();
             if (!was_last) cannot_go_home(*p, was_last.error().what);
             else if (!*was_last) return tell_what_passed(*p, 1 << 20);
-            else has_sent_all(*p);
+            else p->homing->state.advance(MigrationPhase::transferred);
         }
         std::erase(sending_, pid);
     }

@@ -27,16 +27,15 @@ public:
     using Process = GuestProcess;
 
     MigrationSource(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry,
-                    GuestClocks& clocks, PageKeeper& keeper, GuestInjector& injector, Timekeeper& timekeeper,
-                    CheckpointSource& checkpoints, GuestMappings& mappings, SyscallForwarder& forwarder,
-                    SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones, Restorer& restorer)
+                    GuestClocks& clocks, GuestInjector& injector, Timekeeper& timekeeper, CheckpointSource& checkpoints,
+                    GuestMappings& mappings, SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals,
+                    CloneQueue& clones, Restorer& restorer)
         : setup_(setup),
           loop_(loop),
           link_(link),
           guests_(guests),
           registry_(registry),
           clocks_(clocks),
-          keeper_(keeper),
           injector_(injector),
           timekeeper_(timekeeper),
           checkpoints_(checkpoints),
@@ -91,11 +90,10 @@ private:
     void end_precopy_to_peer(Process&, bool has_all_arrived);
     void collect_pending(Process&, Image&);
     Status ask_the_kernel(Process&, GuestCapture&);
-    void has_sent_all(Process&);
     void begin_way_home(Process&, const std::string& reason);
     void stop_behind_its_memory(Process&);
     void look_who_goes_ahead();
-    void watch_going_ahead(Process&, UniqueFd userfault);
+    void begin_rounds(Process&, UniqueFd userfault);
 
     const WorkerSetup& setup_;
     Loop& loop_;
@@ -103,7 +101,6 @@ private:
     Guests& guests_;
     const GuestRegistry& registry_;
     GuestClocks& clocks_;
-    PageKeeper& keeper_;
     GuestInjector& injector_;
     Timekeeper& timekeeper_;
     CheckpointSource& checkpoints_;

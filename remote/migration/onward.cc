@@ -47,7 +47,6 @@ void MigrationSource::tell_what_passed(Process& p, uint64_t least) {
 
 // All that was sent ahead has left. Only when the next node has it can its image say so, which goes by home.
 void MigrationSource::stop_when_all_is_there(Process& p) {
-    p.going_ahead->all_gone = true, p.going_ahead->waits_for_pages = false;
     auto& way = way_of_pages(p);
     if (&way == &link_) return stop_behind_its_memory(p);
     if (p.route.is_broken) return end_precopy_to_peer(p, false);
@@ -58,7 +57,7 @@ void MigrationSource::stop_when_all_is_there(Process& p) {
 // After a failure the guest is frozen too, and home then lets it stay.
 void MigrationSource::end_precopy_to_peer(Process& p, bool has_all_arrived) {
     if (p.killed || p.homing || !p.going_ahead || !asks_for_relay(p.going_ahead->reason)) return;
-    p.going_ahead->all_gone &= has_all_arrived;
+    if (!has_all_arrived) p.going_ahead->copy.give_up();
     stop_behind_its_memory(p);
 }
 

@@ -1,8 +1,7 @@
-// Memory that is on its way home, or to another node, while its process still runs here (loader/pages/precopy.h).
+// The pre-copy of a guest that goes home or to another node (loader/pages/precopy.h).
 //
-// Who is asked to come asks the other side to have room for it. What watches its memory the stub has made before it became that
-// process (loader/stub/stub.c); where it hasn't, as in a child that has executed nothing, one of its threads does now. Nobody waits
-// for a thread that is in a call: its memory is compared then.
+// The stub has made the userfaultfd that tracks the guest's writes (loader/stub/stub.c). A child that has executed
+// nothing has none, so one of its threads makes one now. If all of them stay in calls, digests are compared instead.
 #include <fcntl.h>
 #include <linux/userfaultfd.h>
 #include <sys/syscall.h>
@@ -11,7 +10,6 @@
 
 #include "loader/image/thread_state.h"
 #include "protocol/wire/reasons.h"
-#include "remote/base/debug.h"
 #include "remote/checkpoints/pages/checkpoint_source.h"
 #include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
@@ -20,146 +18,146 @@
 #include "remote/process/state/island_state.h"
 
 namespace omx {
+namespace {
 
-using namespace std::chrono;
+bool is_precopy_at(const GuestProcess& p, Precopy::Stage stage) {
+    return p.going_ahead && p.going_ahead->copy.stage() == stage && !p.homing && !p.killed;
+}
 
-// It is wanted there. Others that use its memory may keep it here for long (wait_to_be_alone).
+}  // namespace
+
+// Others that use its memory may keep it here for long: see wait_to_be_alone.
 void MigrationSource::begin_way_home(Process& p, const std::string& reason) {
     if (p.going_ahead) return;
-    auto lends = [&](auto& other) { return other.second->lender == p.pid; };
-    bool may = setup_.rooms && !asks_for_checkpoint(reason) && !p.homing && !p.frozen && !p.lender.value && !shares_all_memory(p) &&
-               std::ranges::none_of(guests_.processes(), lends);
-    if (may) checkpoints_.yield_to_precopy(p.pid);                 // A mapping that is still tracked gets no room.
-    auto other = may ? OtherSide::of(p.pid, setup_.features.has(Feature::families)) : OtherSide();
-    if (other.rooms.empty()) return bring_home(p, reason, "");
-    p.going_ahead = std::make_unique<GoingAhead>(reason, std::move(other));
-    link_.send(FrameType::expect, 0, p.going_ahead->other.expect(p.pid, {}));
+    auto borrows_it = [&](auto& other) { return other.second->lender == p.pid; };
+    if (!setup_.rooms || asks_for_checkpoint(reason) || p.homing || p.frozen || p.lender.value ||
+        shares_all_memory(p) || std::ranges::any_of(guests_.processes(), borrows_it))
+        return bring_home(p, reason, "");
+    checkpoints_.yield_to_precopy(p.pid);  // A mapping that is still tracked gets no room.
+    auto copy = Precopy::plan(p.pid, setup_.features.has(Feature::families));
+    if (copy.announcement().rooms.empty()) return bring_home(p, reason, "");
+    link_.send(FrameType::expect, 0, copy.announcement());
+    p.going_ahead = std::make_unique<GoingAhead>(reason, std::move(copy));
     look_who_goes_ahead();
 }
 
-// No more of it goes ahead.
-void MigrationSource::stop_behind_its_memory(Process& p) {
-    auto reason = p.going_ahead->reason;
-    bring_home(p, reason, "");
-}
+// The reason is copied, because bring_home may drop its owner.
+void MigrationSource::stop_behind_its_memory(Process& p) { bring_home(p, std::string(p.going_ahead->reason), ""); }
 
 void MigrationSource::on_held(const HeldFrame& held) {
-    auto p = guests_.process(held.pid);
-    if (auto h = p ? p->homing.get() : nullptr; h && h->state.phase() == MigrationPhase::mapping && !asks_for_relay(h->reason)) {
-        if (!h->home) h->home = OtherSide{rooms_in(h->regions), held.seed};
-        return h->home->holds(held);
+    auto* p = guests_.process(held.pid);
+    if (!p) return;
+    if (auto* h = p->homing.get(); h && h->state.phase() == MigrationPhase::mapping && !asks_for_relay(h->reason)) {
+        if (!h->home) h->home.emplace(p->pid, rooms_in(h->regions), held.seed);
+        return h->home->on_held(held);
     }
-    if (!p || !p->going_ahead) return;
-    p->going_ahead->since = steady_clock::now();
-    if (!p->going_ahead->watch) p->going_ahead->other.holds(held);
+    if (!p->going_ahead) return;
+    p->going_ahead->since = std::chrono::steady_clock::now();
+    p->going_ahead->copy.on_held(held);
 }
 
-// Of its rooms; later, of the pages that are to come.
+// Home calls a migration off by a second answer, without rooms.
 void MigrationSource::on_expected(const ExpectedFrame& expected) {
-    auto p = guests_.process(expected.pid);
+    auto* p = guests_.process(expected.pid);
     if (!p || !p->going_ahead || p->homing) return;
-    auto& ahead = *p->going_ahead;
-    if (!expected.has_rooms && !ahead.watch) return stop_behind_its_memory(*p);
-    if (!expected.has_rooms) ahead.watch->give_up();
-    if (ahead.waits_for_pages) return stop_when_all_is_there(*p);
-    if (ahead.watch) return;
-    ahead.since = steady_clock::now();
-    ahead.stop_and_copy = expected.stop_and_copy || !setup_.precopy;
-    if (ahead.stop_and_copy || p->userfault || !setup_.write_tracking) watch_going_ahead(*p, std::move(p->userfault));
-    ahead.to_be_watched = !ahead.watch;
+    auto& copy = p->going_ahead->copy;
+    if (!expected.has_rooms) {
+        copy.give_up();
+        if (copy.stage() < Precopy::Stage::sending) stop_behind_its_memory(*p);
+        return;
+    }
+    if (copy.stage() != Precopy::Stage::announced) return;
+    if (expected.stop_and_copy || !setup_.precopy) {
+        copy.skip_rounds();
+        return stop_when_all_is_there(*p);
+    }
+    if (p->userfault || !setup_.write_tracking) return begin_rounds(*p, std::move(p->userfault));
+    copy.await_thread();
+    p->going_ahead->since = std::chrono::steady_clock::now();
     look_who_goes_ahead();
 }
 
-// Has one of its threads after the other stop, until one is outside of a call and can make what watches its memory, or time is up.
+// Ends the waits that have lasted too long, and interrupts one thread after the other until one can make a userfaultfd.
 void MigrationSource::look_who_goes_ahead() {
-    constexpr milliseconds kPatience{150}, kHomesPatience{2000}, kAgain{2};    // home may still be taking away what was there before
+    // Home may still be unmapping what the deputy had before.
+    constexpr std::chrono::milliseconds kWaitForThread{150}, kWaitForRooms{2000}, kLookEvery{2};
     std::vector<HomePid> late;
-    bool again = false;
-    for (auto& [pid, p] : guests_.processes()) {
-        if (!p->going_ahead || p->homing || p->killed || (p->going_ahead->watch && !p->going_ahead->waits_for_pages)) continue;
-        auto waited = steady_clock::now() - p->going_ahead->since;
-        if (waited > (p->going_ahead->to_be_watched ? kPatience : kHomesPatience)) {
+    for (const auto& [pid, p] : guests_.processes()) {
+        bool awaits_thread = is_precopy_at(*p, Precopy::Stage::awaits_thread);
+        if (!awaits_thread && !is_precopy_at(*p, Precopy::Stage::announced)) continue;
+        auto waited = std::chrono::steady_clock::now() - p->going_ahead->since;
+        if (waited > (awaits_thread ? kWaitForThread : kWaitForRooms)) {
             late.push_back(pid);
             continue;
         }
-        again = true;
-        std::vector<HomeTid> free;
+        if (!ahead_look_.is_set()) ahead_look_.ring_in(kLookEvery);
+        std::vector<Thread*> free;
         for (pid_t tid : p->threads)
-            if (!guests_.thread(HomeTid(tid))->call.is_pending()) free.emplace_back(tid);
-        if (!p->going_ahead->to_be_watched || free.empty()) continue;
-        interrupt(*guests_.thread(free[static_cast<size_t>(waited / kAgain) % free.size()]));
+            if (auto* t = guests_.thread(HomeTid(tid)); awaits_thread && !t->call.is_pending()) free.push_back(t);
+        if (!free.empty()) interrupt(*free[static_cast<size_t>(waited / kLookEvery) % free.size()]);
     }
-    if (again && !ahead_look_.is_set()) ahead_look_.ring_in(kAgain);
-    for (auto pid : late)
-        if (auto p = guests_.process(pid); p && p->going_ahead) {
-            if (std::exchange(p->going_ahead->to_be_watched, false)) watch_going_ahead(*p, UniqueFd());
-            if (!p->going_ahead->watch) stop_behind_its_memory(*p);
-            else if (p->going_ahead->waits_for_pages) stop_when_all_is_there(*p);
-        }
+    for (auto pid : late) {
+        auto* p = guests_.process(pid);
+        if (p && is_precopy_at(*p, Precopy::Stage::awaits_thread)) begin_rounds(*p, UniqueFd());
+        if (p && is_precopy_at(*p, Precopy::Stage::announced)) stop_behind_its_memory(*p);
+    }
 }
 
-// At a stop of our making.
+// At a stop that the worker has caused.
 bool can_make_userfault(const GuestThread& t) {
-    auto& p = *t.process;
-    user_regs_struct regs;
-    if (!p.going_ahead || !p.going_ahead->to_be_watched || p.homing || p.frozen || p.landing) return false;
+    const auto& p = *t.process;
+    user_regs_struct regs{};
+    if (!is_precopy_at(p, Precopy::Stage::awaits_thread) || p.frozen || p.landing) return false;
     if (t.call.is_pending() || t.lent_moment || t.exiting || t.content_wanted || !p.system_call) return false;
     return tracee::registers(t.tid, regs) && !in_island(regs);
 }
 
 void MigrationSource::make_userfault(Thread& t) {
     auto& p = *t.process;
-    p.going_ahead->to_be_watched = false;
+    p.going_ahead->copy.await_tracker();
     auto before = read_thread(t.tid);
     p.memory.through(t.tid);
     abort_restartable_sequence(before, p.memory);
     t.injected = InjectedCall{.regs = before.regs, .mask = before.blocked, .then = {}};
-    t.injected->regs.rip = p.system_call + 2;          // behind the instruction
+    t.injected->regs.rip = p.system_call + 2;  // Behind the instruction.
     tracee::set_signal_mask(t.tid, ~uint64_t{0});
     auto go_on = [this, before](Thread& thread, int64_t) {
         thread.injected.reset();
-        if (!leave_call(thread)) return;               // it is being killed
+        if (!leave_call(thread)) return;  // It is being killed.
         tracee::set_registers(thread.tid, before.regs);
         tracee::set_signal_mask(thread.tid, before.blocked);
-        auto& ahead = thread.process->going_ahead;
-        if (ahead && !ahead->watch && !thread.process->homing) stop_behind_its_memory(*thread.process);
         injector_.resume(thread);
     };
     inject(t, SYS_userfaultfd, {O_CLOEXEC | UFFD_USER_MODE_ONLY}, [this, go_on](Thread& thread, int64_t number) {
-        if (number < 0) return watch_going_ahead(*thread.process, UniqueFd()), go_on(thread, 0);
-        watch_going_ahead(*thread.process, take_descriptor(thread.tid, static_cast<int>(number)).value_or(UniqueFd()));
+        auto userfault = number < 0 ? UniqueFd() : take_descriptor(thread.tid, static_cast<int>(number));
+        if (is_precopy_at(*thread.process, Precopy::Stage::awaits_tracker))
+            begin_rounds(*thread.process, std::move(userfault).value_or(UniqueFd()));
+        if (number < 0) return go_on(thread, 0);
         inject(thread, SYS_close, {static_cast<uint64_t>(number)}, go_on);
     });
 }
 
-void MigrationSource::watch_going_ahead(Process& p, UniqueFd userfault) {
-    auto& ahead = p.going_ahead;
-    if (!ahead || ahead->watch) return;
-    auto watch = ahead->stop_and_copy ? Precopy::stop_and_copy(p.pid, ahead->other) : Precopy::begin(p.pid, std::move(userfault), ahead->other);
-    if (watch) ahead->watch = std::move(*watch), ahead_.push_back(p.pid);
-    else OMX_DEBUG("{}: can't be watched: {}", p.pid.value, watch.error().what);
+void MigrationSource::begin_rounds(Process& p, UniqueFd userfault) {
+    p.going_ahead->copy.begin_rounds(std::move(userfault));
+    ahead_.push_back(p.pid);
 }
 
 // In every turn of the loop. True: there is more to send at once.
 bool MigrationSource::send_ahead() {
-    bool more = false;
-    std::erase_if(ahead_, [&](HomePid pid) {
-        auto p = guests_.process(pid);
-        if (!p || p->killed || !p->going_ahead || !p->going_ahead->watch || p->homing) return true;
-        if (p->holds_pages_back) return false;
-        auto& ahead = *p->going_ahead;
-        auto next = ahead.watch->send_some(way_of_pages(*p));
-        more |= next == Precopy::Next::at_once;
-        tell_what_passed(*p, 16 << 20);
-        if (next != Precopy::Next::done) return false;
-        auto to_come = ahead.watch->to_come();
-        if (to_come.empty()) return stop_when_all_is_there(*p), true;
-        link_.send(FrameType::to_come, 0, ToComeFrame{pid, std::move(to_come)});
-        ahead.waits_for_pages = true, ahead.to_be_watched = false, ahead.since = steady_clock::now();
-        ahead_look_.ring_in({});
-        return true;
-    });
-    return more;
+    constexpr uint64_t kBytesPerReport = 16 << 20;
+    bool has_more = false;
+    for (auto pid : std::exchange(ahead_, {})) {
+        auto* p = guests_.process(pid);
+        if (!p || !is_precopy_at(*p, Precopy::Stage::sending)) continue;
+        auto& copy = p->going_ahead->copy;
+        if (!p->holds_pages_back) has_more |= copy.send_some(way_of_pages(*p));
+        tell_what_passed(*p, kBytesPerReport);
+        if (copy.is_busy())
+            ahead_.push_back(pid);
+        else
+            stop_when_all_is_there(*p);
+    }
+    return has_more;
 }
 
 }  // namespace omx

@@ -43,7 +43,7 @@ Status Worker::run() {
         source_.send_pages();
         bool more = source_.send_ahead();
         destination_.take_early_expects();
-        more |= destination_.fill_rooms();
+        more |= destination_.offer_pages();
         families_.tend();
         more |= checkpoints_.send_from_snapshots();
         more |= source_.can_send_pages();

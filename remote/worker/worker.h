@@ -66,7 +66,6 @@ private:
     SharedCopies shared_copies_;
     Guests guests_;
     GuestRegistry registry_;
-    PageKeeper keeper_{loop_};
     Load load_;
 
     // Components refer to later ones, so no constructor may call another component.
@@ -94,7 +93,7 @@ private:
          .restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); },
          .before_answer = std::bind_front(&Journals::before_answer, &journals_),
          .end_loans = std::bind_front(&Journals::end_loans, &journals_)}};
-    Families families_{setup_, loop_, guests_,
+    Families families_{setup_, loop_, link_, guests_,
         {.is_kernel_cloning = std::bind_front(&CloneQueue::kernel_is_cloning, &clones_),
          .on_stub_lost = [this](HomePid pid) { stops_.on_wait(HomeTid(pid.value), SIGKILL, {}); },
          .vacate = std::bind_front(&Snapshots::vacate, &snapshots_)}};
@@ -130,9 +129,9 @@ private:
         source_, destination_};
     GuestStops stops_{loop_, link_, guests_, registry_, injector_, timekeeper_, remote_accesses_, journals_,
         forwarder_, masks_, signals_, clones_, restorer_, source_};
-    MigrationSource source_{setup_, loop_, link_, guests_, registry_, clocks_, keeper_, injector_, timekeeper_,
+    MigrationSource source_{setup_, loop_, link_, guests_, registry_, clocks_, injector_, timekeeper_,
         checkpoints_, mappings_, forwarder_, masks_, signals_, clones_, restorer_};
-    MigrationDestination destination_{setup_, loop_, link_, guests_, families_, clocks_, contents_, shared_copies_, keeper_,
+    MigrationDestination destination_{setup_, loop_, link_, guests_, families_, clocks_, contents_, shared_copies_,
         injector_, session_, timekeeper_, mappings_, masks_, signals_, restorer_};
     GuestLimits limits_{setup_, link_, guests_, signals_, restorer_};
 };

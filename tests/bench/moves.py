@@ -78,16 +78,6 @@ def leaving_first(bed, mib):
     return median_of(ROUNDS, once)
 
 
-def coming_back(bed, mib, where):
-    with bed.hosts.at_a_gigabit() as is_slow, ticking(bed, mib) as it:
-        if not is_slow:
-            return print("moves: no slow cable without root and tc's tbf")
-        first, *later = [journey(bed, *it, place) for place in (bed.node, "home", bed.node)]
-    for way, (_, ms, travelled) in zip(("home", "there again"), later):
-        report(f"moves: {mib} MiB at 1 Gbit/s, {way}, against its first journey{where}", ms / first[1], "", in_all_ms=ms,
-               first_ms=first[1], travelled_mib=travelled)
-
-
 def moving_by_criu(bed, mib):
     """(ms that the same process stands still on its way there, ms that all of it takes)"""
     def once():
@@ -134,20 +124,16 @@ def all_of(bed, where, wanted):
     ratio, seconds = after_detach(bed)
     report(f"moves: calls and clocks after detach, against native{where}", ratio, "1.00", native_s=seconds)
     mib = 256 if args.quick else 1024
-    _, there, back, *took, travelled_there, travelled_back = moving(bed, mib)
+    _, there, back, *took = moving(bed, mib)
     with Bed(bed.hosts, without=["write-tracking"]) as old:
         by_digests = moving(old, mib, 0, 0, "direct")[1:3]
     for way, ms, in_all, compared in zip(("there", "back"), (there, back), took, by_digests):
         report(f"moves: {mib} MiB {way}, stands still{where}", ms, "", "ms", in_all_ms=in_all)
         report(f"moves: {mib} MiB {way} where no kernel tells of writes, stands still{where}", compared, "", "ms")
-    report(f"moves: {mib} MiB, of which travel to where it has been{where}", (travelled_there + travelled_back) / 2, "", "MiB")
-    coming_back(bed, mib, where)
     # Pre-copy soon gives up on this one.
     stop_and_copy(bed, f"rewriting all of it{where}", mib, 4, 0, "rewrites")
-    # The latter is how it is for who must come home at once, and of whom nothing is kept there.
-    for lacking, how in ("precopy", "by stop-and-copy"), ("rooms", "into pages that aren't made ahead"):
-        with Bed(bed.hosts, without=[lacking]) as bare:
-            stop_and_copy(bare, how + where, mib)
+    with Bed(bed.hosts, without=["precopy"]) as bare:
+        stop_and_copy(bare, "by stop-and-copy" + where, mib)
     with Bed(bed.hosts, node_cpu=bed.home_cpu) as other:
         for name, *size in (("a small process (2 MiB)", 2), ("200 threads", 2, 200), ("10,000 mappings", 2, 0, 10000),
                             (f"{mib} MiB", mib)):

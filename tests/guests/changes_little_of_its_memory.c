@@ -1,5 +1,5 @@
-// A process with much memory changes little of it between its journeys, so that the side that it comes back to has kept pages that
-// are right, and others that look so: an old content comes again, a page is given back, or is zeroes. In the end it must come home.
+// A process with much memory changes little of it between its journeys and during them, in ways that could hide a change:
+// an old content comes again, a page is given back, or is zeroes. In the end it must come home.
 #include "guest.h"
 
 enum { PAGES = 6144, PAGE = 4096, STEPS = 600 };

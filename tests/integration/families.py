@@ -65,7 +65,6 @@ class Family:
         self.ctx.expect(TABLE_MIB / 2 < mib < ONCE_MIB, f"{mib} MiB are {where}")
 
     def is_once_on(self, node):
-        """Workers may retain pages, which the kernel takes back at any time."""
         below = [pid for pid in processes.descendants(node.pid) if processes.name_of(pid) in ("python3", "stub")]
         self.is_once(anonymous_mib(below), "on the node")
         self.check("on the node")

@@ -21,8 +21,6 @@ OUT = [("expect", True), ("expected", False), ("pages_ahead", True), ("arrival",
 HOME = [("come", True), ("expect", False), ("expected", True), ("pages_ahead", False), ("leave", False), ("let_come", True),
         ("homecoming", False), ("ready", True), ("pages", False), ("kill", True)]
 JOURNEYS = {"out": OUT, "home": HOME, "onward": OUT, "parting": OUT}
-# Of some journeys only: who comes back, and by stop-and-copy.
-SELDOM = {"out": [("held", False), ("to_come", True)], "home": [("held", True), ("to_come", False)], "onward": [("to_come", True)]}
 NUMBERS = itertools.count()
 
 
@@ -36,7 +34,7 @@ class Journey:
     """Of a process with memory enough for some to go ahead. `parting`: its parent, a shell, stays behind."""
     def __init__(self, ctx, way, step, grace_s):
         self.ctx, self.way, self.step = ctx, way, step
-        self.first = ctx.stage.node(("--without=precopy",) if step[0] == "to_come" else ())
+        self.first = ctx.stage.node()
         self.node = ctx.stage.node(name="other") if way in ("onward", "parting") else self.first
         self.wire = Tripwire(self.node, os.path.join(ctx.stage.directory, f"wire{next(NUMBERS)}"))
         guest = [ctx.guest("keeps_its_memory"), "by input"]
@@ -46,8 +44,8 @@ class Journey:
         self.process = ctx.start([ctx.stage.omxsup, "run", "--on=" + place.address, f"--grace={grace_s}", "--", *guest])
         self.pid = int(read_line(self.process.stdout.fileno(), ctx.stage.timeout_s))
         self.supervisor = tracer_of(self.pid)
-        for before in ["home"] if way == "out" else ["home", self.wire.address] if step[0] == "held" else []:
-            ask(ctx, "migrate", self.pid, before)
+        if way == "out":
+            ask(ctx, "migrate", self.pid, "home")
 
     def go(self, act):
         """What `omxsup migrate` has ended with."""
@@ -99,7 +97,7 @@ class Journey:
 
 def journeys(ctx, *ways, is_given_up=lambda way, step: False):
     """Only of the user that we are: see Tripwire. A node waits for a link that is given up as for any other: then not for long."""
-    steps = [(way, step) for way in ways for step in SELDOM.get(way, []) + JOURNEYS[way]]
+    steps = [(way, step) for way in ways for step in JOURNEYS[way]]
     for way, step in ctx.sample(steps) if ctx.user.uid == os.getuid() else ():
         yield Journey(ctx, way, step, 1 if is_given_up(way, step) else 60)
 
@@ -168,7 +166,7 @@ def case_supervisor_dies_at_every_step(ctx):
     """Who runs at home still goes on. A deputy is nothing without it, and no guest is left."""
     for journey in journeys(ctx, "out", "home", "onward", is_given_up=lambda *_: True):
         journey.go(lambda: (os.kill(tracer_of(journey.pid) or journey.supervisor, signal.SIGKILL), journey.wire.close()))
-        if journey.way == "out" and journey.step in OUT[:2] + SELDOM["out"]:
+        if journey.way == "out" and journey.step in OUT[:2]:
             journey.is_whole(None)
         else:
             ended = journey.end(b"x")

@@ -4,7 +4,7 @@
 #include <random>
 
 #include "loader/image/image_check.h"
-#include "loader/pages/checkpoint_digests.h"
+#include "loader/pages/page_digests.h"
 #include "supervisor/checkpoints/guard/machine_ledger.h"
 #include "supervisor/checkpoints/pages/page_store.h"
 
@@ -36,7 +36,7 @@ TEST_CASE("increments that digests have chosen add up to the memory, and an abor
     std::seed_seq seed{59};
     std::mt19937 random(seed);
     auto store = new_store();
-    CheckpointDigests digests({});
+    PageDigests digests({}, PageDigests::Gaps::hold_nothing);
     Memory memory;
     for (int round = 0; round < 60; round++) {
         auto before = memory;
@@ -56,16 +56,22 @@ TEST_CASE("increments that digests have chosen add up to the memory, and an abor
         for (auto [address, filler] : memory)
             if (round % 2 && before.contains(address) && before[address] == filler)
                 append(unwritten, {address, address + kPage});
-        for (auto range : unwritten) digests.keep(range);
         uint64_t locked = (1 + random() % 4) * kPage;
         REQUIRE(store.keep_in_memory({{locked, locked + 2 * kPage}}));
+        Ranges present;
         for (auto [address, filler] : memory) {
+            append(present, {address, address + kPage});
             if (overlaps(unwritten, {address, address + kPage})) continue;
-            bool has_changed = digests.visit(address, page_of(filler));
+            auto page = page_of(filler);
+            PageSource::Run run{address, page};
+            bool has_changed = !digests.take_changed(run).bytes.empty();
             REQUIRE(has_changed == (!before.contains(address) || before[address] != filler));
             if (has_changed) REQUIRE(store.write(address, page_of(filler), may_grow));
         }
-        for (auto [start, end] : digests.finish_pass()) REQUIRE(store.drop({start, end}));
+        for (auto gone : without(digests.index().ranges(), present)) {
+            digests.erase(gone);
+            REQUIRE(store.drop(gone));
+        }
         REQUIRE(content_of(store) == before);
         store.commit(true);
         REQUIRE(content_of(store) == memory);

@@ -1,7 +1,7 @@
 // Memory that travels while it is written to: this process's own, to a copy that stands for the other side.
 #include "loader/image/image_check.h"
 #include "loader/pages/precopy.h"
-#include "loader/pages/room_filler.h"
+#include "loader/pages/arriving_rooms.h"
 #include "loader/procfs/smaps.h"
 #include <cstring>
 #include <doctest/doctest.h>
@@ -51,8 +51,8 @@ struct Copy {
     }
     // `change` is called now and then.
     void take_ahead(Precopy& precopy, auto change) {
-        for (auto next = Precopy::Next::at_once; next != Precopy::Next::done; change()) {
-            next = precopy.send_some(*out);
+        for (; precopy.is_busy(); change()) {
+            precopy.send_some(*out);
             REQUIRE(loop->run_once(0));
             take_what_has_come();
         }
@@ -65,13 +65,15 @@ struct Copy {
     }
 };
 
+Precopy announced(AddressRange room) { return {self, {{room, false}}, new_digest_seed()}; }
+
 // By digests, too, where the kernel can't watch.
-Precopy precopy_of(const Memory& m, bool watched, std::optional<OtherSide> other = {}) {
-    UniqueFd userfault(watched ? static_cast<int>(syscall(SYS_userfaultfd, O_CLOEXEC | UFFD_USER_MODE_ONLY)) : -1);
-    auto precopy = Precopy::begin(self, std::move(userfault), other.value_or(OtherSide{{{m.range, false}}}));
-    REQUIRE(precopy);
-    return std::move(*precopy);
+Precopy begun(Precopy precopy, bool watched) {
+    precopy.begin_rounds(UniqueFd(watched ? static_cast<int>(syscall(SYS_userfaultfd, O_CLOEXEC | UFFD_USER_MODE_ONLY)) : -1));
+    return precopy;
 }
+
+Precopy precopy_of(const Memory& m, bool watched) { return begun(announced(m.range), watched); }
 
 std::vector<AddressRange> watched_mappings() {
     std::vector<AddressRange> watched;
@@ -102,43 +104,18 @@ size_t take_rest(const Memory& memory, const Precopy& precopy, Copy& copy, uint3
             own.push_back({std::max(e.start, memory.range.start), std::min(e.end, memory.range.end)});
             regions.push_back({.start = own.back().start, .end = own.back().end, .traits = traits});
         }
-    auto in_place = precopy.settle(own, watched_mappings(), regions);
-    REQUIRE(in_place);
-    copy.keep_only(*in_place);
+    copy.keep_only(precopy.settle(own, watched_mappings(), regions));
     return take_pages(memory, own, copy);
 }
 
-// The other side has all of it as it is now, and says so.
-OtherSide holding(const Memory& memory, Copy& copy) {
-    OtherSide other{{{memory.range, false}}};
-    PageDigests digests(other.seed);
-    View all = std::as_bytes(std::span(memory.at, kBytes));
-    copy.put(memory.range.start, all);
-    HeldFrame held{.pid = self, .seed = other.seed, .address = memory.range.start};
-    for (size_t i = 0; i < kPages; i++) held.digests.push_back(digests.digest_of(all.subspan(i * kPage, kPage)));
-    other.holds(held);
-    return other;
-}
-
-KeptPages kept_of(const Memory& memory) {
-    KeptPages kept(kBytes);
-    kept.add(memory.range.start, std::as_bytes(std::span(memory.at, kBytes)));
-    REQUIRE(!kept.empty());
-    return kept;
-}
-
-// What the side that it comes from hears of that.
-OtherSide fill_rooms(const Memory& memory, AddressRange room, auto order) {
-    Copy way(memory.range);
-    OtherSide other{{{room, false}}};
-    RoomFiller filler({self, {}, other.rooms, other.seed}, *way.out);
-    order(filler);
-    for (bool more = true; more || way.out->queued_bytes();) {
-        more = filler.step(HomeTid(self.value));
-        REQUIRE(way.loop->run_once(0));
-        for (auto frame = way.in->receive(); frame && *frame; frame = way.in->receive()) other.holds(HeldFrame::decode((*frame)->body).value());
-    }
-    return other;
+// The other side has all of it as it is now, but for so many pages at both ends, and says so.
+Precopy holding(const Memory& memory, Copy& copy, size_t margin = 0) {
+    auto precopy = announced(memory.range);
+    auto seed = precopy.announcement().seed;
+    View all = std::as_bytes(std::span(memory.at, kBytes)).subspan(margin * kPage, kBytes - 2 * margin * kPage);
+    copy.put(memory.range.start + margin * kPage, all);
+    precopy.on_held({self, seed, memory.range.start + margin * kPage, PageDigests(seed).digests_of(all)});
+    return precopy;
 }
 
 }  // namespace
@@ -156,7 +133,7 @@ TEST_CASE("the other side ends with the same memory, whatever was written and gi
         memory.page(step * 7 % kPages) = static_cast<char>('b' + step % 20);
         madvise(memory.at + step * 13 % kPages * kPage, kPage, MADV_DONTNEED);
     });
-    CHECK(precopy.bytes() >= kBytes - step * kPage);
+    CHECK(precopy.sent_bytes() >= kBytes - step * kPage);
     memory.page(9) = 'z';
     std::memset(memory.at + 100 * kPage, 0, 20 * kPage);
     madvise(memory.at + 1000 * kPage, 500 * kPage, MADV_DONTNEED);
@@ -171,7 +148,7 @@ TEST_CASE("by digests only those pages travel again whose bytes have changed") {
     auto precopy = precopy_of(memory, false);
     Copy copy(memory.range);
     copy.take_ahead(precopy, [] {});
-    CHECK(precopy.bytes() == kBytes);
+    CHECK(precopy.sent_bytes() == kBytes);
     memory.page(0) = memory.page(2) = memory.page(3) = memory.page(kPages - 1) = 'b';
     memory.page(7) = 0;
     memory.page(1000) = 'a';
@@ -201,125 +178,95 @@ TEST_CASE("the kernel isn't trusted to tell what has been written if a file is o
     }
 }
 
-TEST_CASE("of what the other side holds from an earlier journey only that travels which has changed since") {
+TEST_CASE("of what the other side holds only that travels which has changed since") {
     Memory memory;
     Copy copy(memory.range);
-    auto other = holding(memory, copy);
+    auto precopy = holding(memory, copy);
     memory.page(0) = memory.page(77) = 'b';
     memory.page(78) = 0;
     madvise(memory.at + 500 * kPage, 2 * kPage, MADV_DONTNEED);
     madvise(memory.at + 1000 * kPage, 500 * kPage, MADV_DONTNEED);
-    std::optional<Precopy> precopy;
-    SUBCASE("ahead of it, where the kernel tells what is written meanwhile") { precopy = precopy_of(memory, true, other); }
-    SUBCASE("… or digests do") { precopy = precopy_of(memory, false, other); }
-    SUBCASE("while it stands still") { precopy = Precopy::stop_and_copy(self, other).value(); }
-    copy.take_ahead(*precopy, [] {});
+    SUBCASE("ahead of it, where the kernel tells what is written meanwhile") { precopy = begun(std::move(precopy), true); }
+    SUBCASE("… or digests do") { precopy = begun(std::move(precopy), false); }
+    SUBCASE("while it stands still") { precopy.skip_rounds(); }
+    copy.take_ahead(precopy, [] {});
     memory.page(3000) = 'c';
-    CHECK(precopy->bytes() + take_rest(memory, *precopy, copy) == 6 * kPage);
+    CHECK(precopy.sent_bytes() + take_rest(memory, precopy, copy) == 6 * kPage);
 }
 
 TEST_CASE("… also of who stands still at once") {
     Memory memory;
     Copy copy(memory.range);
-    auto other = holding(memory, copy);
-    other.held = {{memory.range.start + 10 * kPage, memory.range.end - 20 * kPage}};
+    auto other = holding(memory, copy, 15);
     memory.page(77) = 'b';
     madvise(memory.at + 500 * kPage, 2 * kPage, MADV_DONTNEED);
     std::vector<PageRange> own{{memory.range.start, memory.range.end}};
     other.compare_held(own);
-    CHECK(take_pages(memory, own, copy) == (10 + 20 + 3) * kPage);
+    CHECK(take_pages(memory, own, copy) == (2 * 15 + 3) * kPage);
 }
 
 TEST_CASE("what is said to be held is ignored if it is of another journey, or outside of the rooms") {
-    OtherSide other{{{{kPage, 3 * kPage}, false}}};
-    HeldFrame held{.pid = self, .seed = other.seed, .address = kPage, .digests = {{1, 2}, {3, 4}}};
+    auto other = announced({kPage, 3 * kPage});
+    HeldFrame held{.pid = self, .seed = other.announcement().seed, .address = kPage, .digests = {{1, 2}, {3, 4}}};
     SUBCASE("another seed") { held.seed[3] ^= 1; }
     SUBCASE("a page too many") { held.digests.emplace_back(); }
     SUBCASE("around the end of all addresses") { held.address = -kPage; }
-    other.holds(held);
-    CHECK(other.held.empty());
+    other.on_held(held);
+    CHECK(!other.has_held_pages());
 }
 
-TEST_CASE("pages that have been written again before their turn don't go ahead, and the other side is to make them") {
+TEST_CASE("pages that have been written again before their turn don't go ahead") {
     Memory memory;
     auto precopy = precopy_of(memory, true);
     if (watched_mappings().empty()) { MESSAGE("skipped: this kernel doesn't tell what is written"); return; }
     Copy copy(memory.range);
     copy.take_ahead(precopy, [&] { for (size_t i = 0; i < kPages; i++) memory.page(i)++; });
-    CHECK(precopy.bytes() < kBytes / 3);
-    CHECK(bytes_of(precopy.to_come()) == kBytes - precopy.bytes());
+    CHECK(precopy.sent_bytes() < kBytes / 3);
     CHECK(take_rest(memory, precopy, copy) == kBytes);
 }
 
-TEST_CASE("by stop-and-copy nothing goes ahead, and all pages are to come") {
+TEST_CASE("by stop-and-copy nothing goes ahead") {
     Memory memory;
     madvise(memory.at, 10 * kPage, MADV_DONTNEED);
-    auto precopy = Precopy::stop_and_copy(self, {{{memory.range, false}}}).value();
+    auto precopy = announced(memory.range);
+    precopy.skip_rounds();
     Copy copy(memory.range);
     copy.take_ahead(precopy, [] {});
-    CHECK(precopy.bytes() == 0);
-    CHECK(bytes_of(precopy.to_come()) == kBytes - 10 * kPage);
+    CHECK(precopy.sent_bytes() == 0);
     CHECK(take_rest(memory, precopy, copy) == kBytes - 10 * kPage);
 }
 
-TEST_CASE("kept pages go back into the rooms, and what is told of them is true, also when the kernel has taken some") {
+TEST_CASE("staged rooms are ready, and the source is answered, only when it has the digests of their pages") {
     Memory memory;
-    auto kept = kept_of(memory);
-    bool taken = false;
-    SUBCASE("as they were") {}
-    SUBCASE("after a want of memory") {
-        taken = true;
-        for (auto& e : maps_of(HomeTid(self.value)))
-            if (e.inode == 0 && e.end - e.start == kBytes && e.start != memory.range.start)
-                madvise(reinterpret_cast<void*>(e.start), kBytes / 2, MADV_PAGEOUT);
+    Copy copy(memory.range);
+    copy.put(memory.range.start, std::as_bytes(std::span(memory.at, kBytes)));
+    auto precopy = announced(memory.range);
+    std::vector<bool> answers;
+    ArrivingRooms rooms(precopy.announcement(), false, [&](bool are_ready) { answers.push_back(are_ready); });
+    CHECK(rooms.map({{memory.range.start, memory.range.end, memory.range.start}}).empty());
+    rooms.offer(HomeTid(self.value));
+    CHECK((answers.empty() && !rooms.are_ready_for()));
+    while (rooms.send_digests(*copy.out) || copy.out->queued_bytes()) {
+        REQUIRE(copy.loop->run_once(0));
+        for (auto frame = copy.in->receive(); frame && *frame; frame = copy.in->receive()) precopy.on_held(HeldFrame::decode((*frame)->body).value());
     }
-    madvise(memory.at, kBytes, MADV_DONTNEED);
-    AddressRange room{memory.range.start, memory.range.end - 3 * kPage};
-    auto other = fill_rooms(memory, room, [&](RoomFiller& filler) { filler.put_back(std::move(kept)); });
-    if (taken) CHECK(bytes_of(other.held) < kBytes / 4 * 3);
-    CHECK(memory.page(kPages - 1) == 0);
-    size_t untrue = 0;
-    for (size_t i = 0; other.digests && i < kPages; i++)
-        untrue += other.digests->is_news(room.start + i * kPage, std::as_bytes(std::span(memory.at + i * kPage, kPage)));
-    CHECK(untrue == 0);
-}
-
-TEST_CASE("pages that are to come are made, and no others") {
-    Memory memory;
-    madvise(memory.at, kBytes, MADV_NOHUGEPAGE), madvise(memory.at, kBytes, MADV_DONTNEED);
-    Ranges wanted{{memory.range.start + kPage, memory.range.start + 2000 * kPage}, {memory.range.end - kPage, memory.range.end}};
-    fill_rooms(memory, memory.range, [&](RoomFiller& filler) { filler.make(wanted); });
-    UniqueFd pagemap(open("/proc/self/pagemap", O_RDONLY | O_CLOEXEC));
-    auto made = pages_in(pagemap.get(), memory.range).value();
-    CHECK(without(made, wanted).empty());
-    CHECK(without(wanted, made).empty());
-}
-
-TEST_CASE("pages are kept until they are taken, or their time is over") {
-    Memory memory;
-    auto loop = std::move(*Loop::make(LoopKind::epoll));
-    PageKeeper keeper(*loop, std::chrono::milliseconds(1));
-    auto one_page = [&] {
-        KeptPages kept(kPage);
-        return kept.add(memory.range.start, std::as_bytes(std::span(memory.at, kPage))), std::move(kept);
-    };
-    keeper.keep(HomePid(5), one_page()), keeper.keep(HomePid(6), one_page());
-    CHECK(keeper.take(HomePid(7)).empty());
-    for (int turns = 0; !keeper.empty() && turns < 10; turns++) REQUIRE(loop->run_once(1'000'000));
-    CHECK(keeper.empty());
-    PageKeeper patient(*loop);
-    patient.keep(HomePid(5), one_page());
-    CHECK(patient.take(HomePid(5)).take().bytes.size() == kPage);
-    CHECK(patient.empty());
+    for (auto frame = copy.in->receive(); frame && *frame; frame = copy.in->receive()) precopy.on_held(HeldFrame::decode((*frame)->body).value());
+    rooms.stop_preparing();
+    CHECK(rooms.are_ready_for({&memory.range, 1}));
+    rooms.refuse();
+    CHECK(answers == std::vector{true});
+    memory.page(7) = 'b';
+    precopy.skip_rounds();
+    CHECK(take_rest(memory, precopy, copy) == kPage);
 }
 
 TEST_CASE("the words of the page map tell of the same pages as its scan") {
     Memory memory;
     for (size_t i : {0u, 5u, 6u, 4000u}) madvise(memory.at + i * kPage, kPage, MADV_DONTNEED);
-    UniqueFd pagemap(open("/proc/self/pagemap", O_RDONLY | O_CLOEXEC));
+    PageMap map(HomeTid(self.value));
     for (bool may_scan : {true, false}) {
         std::vector<uint64_t> bounds;
-        auto pages = pages_in(pagemap.get(), memory.range, may_scan);
+        auto pages = may_scan ? map.existing({memory.range}) : map.select({memory.range}, is_own_page);
         for (auto [start, end] : pages.value())
             for (auto at : {start, end}) bounds.push_back((at - memory.range.start) / kPage);
         CHECK(bounds == std::vector<uint64_t>{1, 5, 7, 4000, 4001, kPages});
@@ -328,7 +275,7 @@ TEST_CASE("the words of the page map tell of the same pages as its scan") {
 
 TEST_CASE("a mapping that has outgrown its room is tracked as a whole") {
     Memory memory;
-    auto precopy = precopy_of(memory, true, OtherSide{{{{memory.range.start, memory.range.end - kBytes / 2}, false}}});
+    auto precopy = begun(announced({memory.range.start, memory.range.end - kBytes / 2}), true);
     auto holds_all = [&](const auto& each) { return each.start <= memory.range.start && each.end >= memory.range.end; };
     CHECK(std::ranges::any_of(maps_of(HomeTid(self.value)), holds_all));
 }

@@ -1,7 +1,5 @@
 #include "remote/checkpoints/families/families.h"
 
-#include <sys/mman.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "loader/pages/family.h"
@@ -19,12 +17,14 @@ uint64_t take_notification(GuestProcess& p) { return std::exchange(p.wants_plan,
 
 void let_ask_again(GuestProcess& p) { p.listener->answer(take_notification(p), OMX_ASK_AGAIN); }
 
-bool is_pre_copying(const GuestProcess& p) { return p.awaited && p.rooms && p.rooms->filler; }
+bool is_pre_copying(const GuestProcess& p) {
+    return p.awaited && p.rooms && p.rooms->stage() != ArrivingRooms::Stage::refused;
+}
 
 }  // namespace
 
-Families::Families(const WorkerSetup& setup, Loop& loop, Guests& guests, Hooks hooks)
-    : setup_(setup), loop_(loop), guests_(guests), hooks_(std::move(hooks)) {}
+Families::Families(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Hooks hooks)
+    : setup_(setup), loop_(loop), link_(link), guests_(guests), hooks_(std::move(hooks)) {}
 
 const Families::Member* Families::find(HomePid pid) const {
     auto found = std::ranges::find(members_, pid, &Member::pid);
@@ -33,9 +33,9 @@ const Families::Member* Families::find(HomePid pid) const {
 
 Families::Member* Families::find(HomePid pid) { return const_cast<Member*>(std::as_const(*this).find(pid)); }
 
-void Families::expect(HomePid pid, const Family& family) {
-    members_.push_back({.pid = pid, .family = family});
-    guests_.process(pid)->rooms->filler->say_so();
+void Families::expect(const GuestProcess& p, const Family& family) {
+    members_.push_back({.pid = p.pid, .family = family});
+    p.rooms->ask_to_wait(link_);
     next_look_.ring_in(kLookEvery);
 }
 
@@ -56,48 +56,29 @@ bool Families::holds_stub(const GuestProcess& p) const {
 
 std::vector<MemoryCall> Families::calls_for_rooms(const GuestProcess& p) {
     auto* member = find(p.pid);
-    std::vector<MemoryCall> calls;
-    if (member) {
-        std::vector<Room> common;
-        std::ranges::copy_if(p.rooms->rooms, std::back_inserter(common),
-                             [&](const Room& room) { return overlaps(member->family.rooms, room.range); });
-        // The kernel refuses a mapping that is larger than its memory.
-        calls = member->layout.arrange(common, static_cast<uint64_t>(sysconf(_SC_PHYS_PAGES) * getpagesize()));
-    }
-    for (auto [range, no_reserve] : p.rooms->rooms) {
-        if (member && find_staged(member->layout.rooms(), range)) continue;
-        calls.push_back(map_room(range, no_reserve));
-        if (member) calls.push_back({SYS_madvise, {range.start, range.end - range.start, MADV_DONTFORK}});
-    }
+    if (!member) return p.rooms->map({});
+    auto common = p.rooms->all();
+    std::erase_if(common, [&](const Room& room) { return !overlaps(member->family.rooms, room.range); });
+    // The kernel refuses a mapping that is larger than its memory.
+    auto calls = member->layout.arrange(common, static_cast<uint64_t>(sysconf(_SC_PHYS_PAGES) * getpagesize()));
+    std::ranges::copy(p.rooms->map(member->layout.rooms()), std::back_inserter(calls));
     return calls;
 }
 
-void Families::offer_pages(GuestProcess& p) {
-    if (auto* member = find(p.pid))
-        p.rooms->filler->offer(HomeTid(p.pid.value), member->layout.rooms(), std::move(member->digests));
+std::shared_ptr<PageDigests> Families::take_digests(HomePid pid) {
+    auto* member = find(pid);
+    return member ? std::move(member->digests) : nullptr;
 }
 
 bool Families::write_ahead(GuestProcess& p, const PagesFrame& pages) {
     auto* member = find(p.pid);
-    auto write = [&](uint64_t at, View data) {
+    if (member) member->heard = Clock::now();
+    // Later rounds bring only what this member has written.
+    if (member && pages.last && member->step == Step::receives) member->step = Step::has_received;
+    return p.rooms->write(pages, [&](uint64_t at, View data) {
         if (member && kStagingArea.start <= at && at < kStagingArea.end) member->received_bytes += data.size();
         return p.memory.fill(GuestAddr(at), data);
-    };
-    if (!member) return write(pages.address, pages.data);
-    member->heard = Clock::now();
-    // Later rounds bring only what this member has written.
-    if (pages.last && member->step == Step::receives) member->step = Step::has_received;
-    return write_staged(member->layout.rooms(), pages.address, pages.data, write);
-}
-
-Result<Unstaging> Families::unstaging(const GuestProcess& p, const Image& image, Ranges& in_place) const {
-    const auto* member = find(p.pid);
-    if (!member || in_place.empty()) return Unstaging();
-    auto plan = unstage(member->layout.rooms(), image.regions, in_place);
-    if (!plan) return plan;
-    in_place = without(in_place, plan->regions);
-    for (auto [start, end] : in_place) plan->calls.push_back({SYS_madvise, {start, end - start, MADV_DOFORK}});
-    return plan;
+    });
 }
 
 // ---- turns ----
@@ -116,8 +97,7 @@ void Families::tend() {
     for (auto& member : members_) {
         auto& p = *guests_.process(member.pid);
         if (p.killed || !p.wants_plan || member.step == Step::done) continue;
-        bool has_no_rooms = p.rooms && !p.rooms->decided && !p.rooms->there;
-        if (member.step == Step::has_received || !is_pre_copying(p) || has_no_rooms) end_turn(member, p);
+        if (member.step == Step::has_received || !is_pre_copying(p)) end_turn(member, p);
     }
     for (auto& member : members_) {
         auto& p = *guests_.process(member.pid);
@@ -198,7 +178,7 @@ void Families::look() {
     });
     for (const auto& member : members_)
         if (auto& p = *guests_.process(member.pid); member.step < Step::receives && !p.killed && is_pre_copying(p))
-            p.rooms->filler->say_so();
+            p.rooms->ask_to_wait(link_);
     if (!members_.empty() || !bases_.empty()) next_look_.ring_in(members_.empty() ? 10 * kLookEvery : kLookEvery);
 }
 

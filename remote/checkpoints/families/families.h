@@ -23,10 +23,10 @@ public:
         // For the other processes that are no guests.
         std::function<void(pid_t)> vacate;
     };
-    Families(const WorkerSetup&, Loop&, Guests&, Hooks);
+    Families(const WorkerSetup&, Loop&, Link&, Guests&, Hooks);
 
-    // The process has a stub and a RoomsAhead. It gets no turn before `on_files_present`.
-    void expect(HomePid, const Family&);
+    // The process has a stub and rooms. It gets no turn before `on_files_present`.
+    void expect(const GuestProcess&, const Family&);
     void on_files_present(HomePid);
     void forget(HomePid);
     // Its stub must get no answer for now. It asks again afterwards.
@@ -34,9 +34,8 @@ public:
     // These three serve processes without a family too.
     std::vector<MemoryCall> calls_for_rooms(const GuestProcess&);
     bool write_ahead(GuestProcess&, const PagesFrame&);
-    Result<Unstaging> unstaging(const GuestProcess&, const Image&, Ranges& in_place) const;
-    // The stub has made its rooms, and its filler is to tell what they hold.
-    void offer_pages(GuestProcess&);
+    // What is known of the staged pages of its stub, or null.
+    std::shared_ptr<PageDigests> take_digests(HomePid);
 
     // In every turn of the loop.
     void tend();
@@ -76,6 +75,7 @@ private:
 
     const WorkerSetup& setup_;
     Loop& loop_;
+    Link& link_;
     Guests& guests_;
     Hooks hooks_;
     std::map<uint64_t, Base> bases_;  // By lineage.

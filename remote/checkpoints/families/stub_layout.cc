@@ -19,11 +19,6 @@ AddressRange with_spare_addresses(AddressRange range, uint64_t largest_bytes) {
 
 }  // namespace
 
-MemoryCall map_room(AddressRange range, bool no_reserve) {
-    uint64_t flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE | (no_reserve ? MAP_NORESERVE : 0);
-    return {SYS_mmap, {range.start, range.end - range.start, PROT_READ | PROT_WRITE, flags, ~uint64_t{0}, 0}};
-}
-
 Ranges StubLayout::places() const {
     Ranges all;
     for (const auto& room : rooms_) all.push_back(room.place());

@@ -23,6 +23,4 @@ private:
     Staging rooms_;
 };
 
-MemoryCall map_room(AddressRange, bool no_reserve);
-
 }  // namespace omx

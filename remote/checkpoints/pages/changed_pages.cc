@@ -16,17 +16,21 @@ uint64_t own_bytes_of(HomeTid tid) {
     return (status.number("RssAnon").value_or(0) + status.number("VmSwap").value_or(0)) << 10;
 }
 
-uint64_t sample_unchanged_bytes(GuestProcess& p, const CheckpointDigests& digests) {
-    constexpr size_t kPagesPerSample = 32, kMostSamples = 200;
-    auto addresses = digests.sample(std::min<size_t>(digests.page_count() / kPagesPerSample + 1, kMostSamples));
+uint64_t sample_unchanged_bytes(GuestProcess& p, const PageDigests& digests) {
+    constexpr uint64_t kPagesPerSample = 32, kMostSamples = 200;
+    uint64_t count = digests.index().size(), passed = 0, sampled = 0, same = 0;
+    // An odd step does not keep hitting the same part of arrays whose rows are powers of two.
+    uint64_t step = count / std::min(count / kPagesPerSample + 1, kMostSamples) | 1;
     std::array<std::byte, kPage> page{};
     p.memory.through(HomeTid(*p.threads.rbegin()));
-    auto same = std::ranges::count_if(addresses, [&](uint64_t address) {
-        return p.memory.read(GuestAddr(address), page) == page.size() && digests.has(address, page);
+    digests.index().for_each([&](uint64_t address, const PageDigest&) {
+        if (passed++ % step != 0) return;
+        sampled++;
+        if (p.memory.read(GuestAddr(address), page) == page.size() && digests.matches(address, page)) same++;
     });
     p.memory.take_missing();
     p.memory.take_met_remote();
-    return addresses.empty() ? 0 : digests.page_count() * kPage * static_cast<uint64_t>(same) / addresses.size();
+    return sampled ? count * kPage * same / sampled : 0;
 }
 
 UniqueFd new_userfault_of(GuestThread& t) {
@@ -62,16 +66,18 @@ checkpoint::Number ChangedPages::compare_with(checkpoint::Number base) {
 }
 
 void ChangedPages::add(const checkpoint::Digests& told) {
-    if (std::exchange(number_, told.number) != told.number || !digests_) digests_.emplace(told.seed);
+    if (std::exchange(number_, told.number) != told.number || !digests_)
+        digests_.emplace(told.seed, PageDigests::Gaps::hold_nothing);
     is_tracked_ = false;
-    digests_->add(told.address, told.digests);
+    digests_->put(told.address, told.digests);
 }
 
 ChangedPages::Estimate ChangedPages::estimate(GuestProcess& p) const {
     constexpr uint64_t kWorthSampling = 256 << 10;
     HomeTid tid(*p.threads.rbegin());
     uint64_t bytes = own_bytes_of(tid);
-    uint64_t to_hash = bytes - std::min(bytes, is_tracked_ ? present(tracker_).unchanged_bytes(tid) : 0);
+    uint64_t to_hash =
+        bytes - std::min(bytes, is_tracked_ ? bytes_of(present(tracker_).clean(tracked_).value_or(Ranges())) : 0);
     bool samples = digests_ && to_hash > std::max(kWorthSampling, bytes / 32);
     uint64_t same = samples ? sample_unchanged_bytes(p, present(digests_)) : 0;
     return {bytes, to_hash, std::min(to_hash, bytes - std::min(bytes, same))};
@@ -80,30 +86,51 @@ ChangedPages::Estimate ChangedPages::estimate(GuestProcess& p) const {
 ChangedPages::Estimate ChangedPages::begin_pass(GuestThread& t, bool may_track) {
     auto& homing = *t.process->homing;
     number_ = 0;
-    if (!digests_) digests_.emplace(new_digest_seed());
+    if (!digests_) digests_.emplace(new_digest_seed(), PageDigests::Gaps::hold_nothing);
     constexpr uint64_t kWorthTracking = 2 << 20;
     uint64_t bytes = own_bytes_of(t.tid);
     if (may_track && bytes > kWorthTracking && !std::exchange(has_tried_tracking_, true)) {
-        tracker_ = WriteTracker::of(new_userfault_of(t));
+        tracker_ = WriteTracker::of(t.tid, new_userfault_of(t));
         if (tracker_ && !stop_at_mremap(t)) tracker_.reset();
     }
-    auto unchanged = tracker_ ? tracker_->take_unchanged(t.tid, homing.regions) : Ranges();
+    auto unchanged = tracker_ ? track_again(*tracker_, homing.regions) : Ranges();
     if (!std::exchange(is_tracked_, tracker_.has_value())) unchanged.clear();
-    auto others = without({{0, kUserEnd}}, unchanged);
-    for (auto range : std::exchange(homing.own, {})) {
-        for (auto [start, end] : without(others, {}, {range.start, range.end}))
-            range.start = start, range.end = end, homing.own.push_back(range);
-    }
-    for (auto range : unchanged) digests_->keep(range);
+    take_parts(homing.own, unchanged);
     uint64_t left = bytes - std::min(bytes, bytes_of(unchanged));
+    visited_ = std::move(unchanged);
     return {bytes, left, left};
 }
 
-bool ChangedPages::visit(uint64_t address, View page) { return present(digests_).visit(address, page); }
+// Returns the pages that are certainly as they were at the previous call. Any failure merely costs hashing.
+Ranges ChangedPages::track_again(WriteTracker& tracker, std::span<const Region> regions) {
+    // New memory does not merge with tracked memory, so a growing heap gains a mapping whenever more of it is tracked.
+    constexpr uint64_t kLeastBytes = 512 << 10, kMostRegions = 8192;
+    // Neighbours are joined, because guard pages cut a mapping into regions.
+    Ranges old, fresh;
+    for (const auto& region : regions)
+        if (region.kind == RegionKind::anonymous && !(region.traits & trait::grows_down))
+            append(tracker.is_tracked(region.start) ? old : fresh, {region.start, region.end});
+    auto unchanged = tracker.clean(old).value_or(Ranges());
+    for (auto range : fresh)
+        if (range.end - range.start >= kLeastBytes && regions.size() <= kMostRegions && tracker.track(range))
+            old.push_back(range);
+    tracked_ = united({}, std::move(old));
+    for (auto range : without(tracked_, unchanged)) std::ignore = tracker.protect_all({range});
+    return unchanged;
+}
+
+PageSource::Run ChangedPages::take_changed(PageSource::Run& rest) {
+    auto from = rest.address;
+    auto changed = present(digests_).take_changed(rest);
+    append(visited_, {from, rest.address});
+    return changed;
+}
 
 Ranges ChangedPages::finish_pass(checkpoint::Number number) {
     number_ = number;
-    return present(digests_).finish_pass();
+    auto gone = without(present(digests_).index().ranges(), united({}, std::exchange(visited_, {})));
+    for (auto range : gone) present(digests_).erase(range);
+    return gone;
 }
 
 void ChangedPages::stop_tracking() {

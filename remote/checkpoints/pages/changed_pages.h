@@ -1,7 +1,7 @@
 // Finds the pages of one guest that differ from its last checkpoint. Write tracking rules pages out where the kernel
 // has it, and digests decide on all others.
 #pragma once
-#include "loader/pages/checkpoint_digests.h"
+#include "loader/pages/page_digests.h"
 #include "loader/pages/write_tracker.h"
 #include "protocol/recovery/messages.h"
 #include "remote/process/records/guest.h"
@@ -22,16 +22,20 @@ public:
 
     // For a frozen guest. It removes what need not be read from the ranges of its Homing. Nothing is sampled.
     Estimate begin_pass(GuestThread&, bool may_track);
-    // True if the page has changed.
-    bool visit(uint64_t address, View page);
+    // A step of the pass, as PageDigests::take_changed.
+    PageSource::Run take_changed(PageSource::Run& rest);
     // Returns the pages that are gone.
     Ranges finish_pass(checkpoint::Number);
     void stop_tracking();
 
 private:
+    Ranges track_again(WriteTracker&, std::span<const Region>);
+
     checkpoint::Number number_ = 0;  // The checkpoint that the digests describe. 0 during a pass.
-    std::optional<CheckpointDigests> digests_;
+    std::optional<PageDigests> digests_;
+    Ranges visited_;  // By this pass, or known to be unchanged. They are in any order.
     std::optional<WriteTracker> tracker_;
+    Ranges tracked_;
     bool has_tried_tracking_ = false;
     bool is_tracked_ = false;  // The tracker was last asked for that very checkpoint.
 };

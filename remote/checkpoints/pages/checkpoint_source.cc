@@ -105,15 +105,10 @@ void CheckpointSource::send_shared(const Request& request) {
 }
 
 void CheckpointSource::send_changed(Record& record, PageSource::Run run) {
-    size_t begin = 0;
-    for (size_t at = 0; at <= run.bytes.size(); at += kPage) {
-        if (at < run.bytes.size() && record.pages.visit(run.address + at, run.bytes.subspan(at, kPage))) continue;
-        if (at > begin)
-            send(Pages{record.request.pid, record.request.number, run.address + begin,
-                       run.bytes.subspan(begin, at - begin)},
+    while (!run.bytes.empty())
+        if (auto changed = record.pages.take_changed(run); !changed.bytes.empty())
+            send(Pages{record.request.pid, record.request.number, changed.address, changed.bytes},
                  Link::Priority::bulk);
-        begin = at + kPage;
-    }
 }
 
 Status CheckpointSource::begin_pass(Process& p) {

@@ -1,14 +1,13 @@
 // A process that was running at home and is to go on here: what its worker keeps until it does (migration_destination.cc).
 #pragma once
 #include "loader/image/image.h"
+#include "loader/pages/arriving_rooms.h"
 #include "loader/pages/precopy.h"
 #include "loader/pages/shared_parts.h"
 #include "protocol/wire/frames.h"
 #include "remote/files/contents/contents.h"
-#include "loader/pages/room_filler.h"
 #include "remote/files/contents/lazy_files.h"
 #include <chrono>
-#include <functional>
 
 namespace omx {
 
@@ -18,33 +17,10 @@ struct LazyRegion {
     std::shared_ptr<LazyFile> file;
 };
 
-// Its memory comes while it still runs there, before anything else of it (loader/pages/precopy.h).
-struct RoomsAhead {
-    RoomsAhead(const ExpectFrame& expect, Link& link, std::function<void()> then)
-        : rooms(expect.rooms), filler(std::make_unique<RoomFiller>(expect, link)), decided(std::move(then)) {}
-    void tell(bool are_there) {
-        there = are_there;
-        if (decided) std::exchange(decided, {})();
-    }
-    // Nothing more is written into them but what comes.
-    void stop_filling() { filler.reset(), decided = {}; }
-
-    std::vector<Room> rooms;
-    std::unique_ptr<RoomFiller> filler;
-    bool given = false;                    // the stub has been told of them
-    bool there = false;                    // and the other side knows all that is in them
-    std::function<void()> decided;         // once: they are there, or can't be; and again, for pages that are to come
-};
-
-// The other way: it is wanted at home.
+// The pre-copy of a guest that is wanted elsewhere.
 struct GoingAhead {
     std::string reason;
-    OtherSide other;
-    bool to_be_watched = false;            // home has room for them
-    bool stop_and_copy = false;
-    std::optional<Precopy> watch;
-    bool waits_for_pages = false;          // that the other side makes
-    bool all_gone = false;                 // it has been stopped behind that
+    Precopy copy;
     std::chrono::steady_clock::time_point since = std::chrono::steady_clock::now();    // of the other side's last word
 };
 

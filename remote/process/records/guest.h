@@ -170,7 +170,7 @@ struct GuestProcess {
     std::optional<std::string> names_from;
     std::string names_root;                      // of its container in that tree; empty: it has home's
     std::unique_ptr<Homing> homing;              // it is on its way home
-    std::unique_ptr<RoomsAhead> rooms;           // while it is awaited
+    std::unique_ptr<ArrivingRooms> rooms;        // while it is awaited
     std::unique_ptr<Arrival> arrival;            // it comes from there, and doesn't run yet
     UniqueFd userfault;                           // can watch its memory, and doesn't yet; invalid: none
     std::unique_ptr<GoingAhead> going_ahead;     // it is wanted there, and still runs

@@ -39,7 +39,7 @@ struct Homing {
     std::vector<StoodStill> stood;         // in case that it stays,
     std::deque<PendingSignal> signals;     // and GuestProcess::signals for that
     std::unique_ptr<GoingAhead> ahead;     // of its memory
-    std::optional<OtherSide> home;         // if none has gone ahead, and home has kept some
+    std::optional<Precopy> home;           // if none has gone ahead, and its deputy has some
     std::optional<PageSource> pages;
 };
 

@@ -16,7 +16,7 @@ struct Restore {
     Image image;
     std::vector<SharedFd> files;         // as image.files
     std::vector<std::shared_ptr<LazyFile>> lazy;   // likewise; null: it is here as a whole
-    std::vector<AddressRange> in_place;  // of its memory: see RoomsAhead
+    std::vector<AddressRange> in_place;  // of its memory: see ArrivingRooms
     size_t missing = 0;
     bool begun = false;                  // is_exec: its thread executes the stub already, and the image comes behind that
     bool complete = false;

@@ -104,9 +104,7 @@ void FamilyStore::append(View pages, std::span<const PageDigest> digests, std::s
 std::vector<FamilyStore::Slot> FamilyStore::add(View pages, const MayGrow& may_grow) {
     std::vector<Slot> slots(pages.size() / kPage);
     if (!index_) return slots;
-    PageDigests hash(index_->seed);
-    std::vector<PageDigest> digests(slots.size());
-    for (size_t i = 0; i < slots.size(); i++) digests[i] = hash.digest_of(pages.subspan(i * kPage, kPage));
+    auto digests = PageDigests(index_->seed).digests_of(pages);
     auto find_all = [&] {
         for (size_t i = 0; i < slots.size(); i++) {
             // A free entry may have been given to another page meanwhile.

@@ -29,7 +29,7 @@ Result<UniqueFd> create_checkpoint_file(const std::string& directory) {
     return file;
 }
 
-uint64_t PageStore::committed_bytes() const { return committed_pages_ * kPage; }
+uint64_t PageStore::committed_bytes() const { return committed_.size() * kPage; }
 uint64_t PageStore::shared_bytes() const { return shared_pages_ * kPage; }
 uint64_t PageStore::file_bytes() const { return uint64_t{slots_} * kPage; }
 
@@ -61,40 +61,24 @@ void PageStore::share(std::shared_ptr<FamilyStore> family, Ranges pages) {
     if (family_) to_share_ = std::move(pages);
 }
 
-void PageStore::for_each_committed(const auto& visit) const {
-    for (const auto& [number, chunk] : committed_)
-        for (uint64_t i = 0; i < kChunkPages; i++)
-            if (chunk.at(i)) visit((number * kChunkPages + i) * kPage, chunk.at(i));
-}
-
 void PageStore::start_from(const PageStore& relative) {
     family_ = relative.family_;
-    relative.for_each_committed([this](uint64_t address, Slot slot) {
+    relative.committed_.for_each([this](uint64_t address, Slot slot) {
         if (slot & kOfFamily) set_written(address, slot);
     });
     commit(false);
 }
 
-Ranges PageStore::ranges() const {
-    Ranges all;
-    for_each_committed([&](uint64_t address, Slot) { append(all, {address, address + kPage}); });
-    return all;
-}
-
 std::vector<PageDigest> PageStore::digests(AddressRange range) const {
     std::vector<PageDigest> all;
-    for (auto page = range.start / kPage; page < range.end / kPage; page++) {
-        Slot slot = committed_.at(page / kChunkPages).at(page % kChunkPages);
-        all.push_back(slot & kOfFamily ? family_->digest_at(slot & ~kOfFamily) : PageDigest());
+    for (auto address = range.start; address < range.end; address += kPage) {
+        const auto* slot = committed_.find(address);
+        all.push_back(slot && (*slot & kOfFamily) ? family_->digest_at(*slot & ~kOfFamily) : PageDigest());
     }
     return all;
 }
 
-void PageStore::set_written(uint64_t address, Slot slot) {
-    auto& place = written_[address / kPage / kChunkPages].at(address / kPage % kChunkPages);
-    release(place);
-    place = slot;
-}
+void PageStore::set_written(uint64_t address, Slot slot) { release(std::exchange(written_[address], slot)); }
 
 Status PageStore::write(uint64_t address, View pages, const MayGrow& may_grow) {
     Status written;
@@ -122,15 +106,14 @@ Status PageStore::keep_in_memory(Ranges locked) {
     bool has_moved = false;
     std::array<std::byte, kPage> page{};
     for (auto [start, end] : to_lock_) {
-        for (auto number = start / kPage; number < end / kPage; number++) {
-            auto chunk = committed_.find(number / kChunkPages);
-            auto* place = chunk == committed_.end() ? nullptr : &chunk->second.at(number % kChunkPages);
-            if (!place || !*place || (*place & (kOfFamily | kLocked))) continue;
+        for (auto address = start; address < end; address += kPage) {
+            const auto* place = committed_.find(address);
+            if (!place || (*place & (kOfFamily | kLocked))) continue;
             OMX_TRY(read_slots(*place, page));
             auto slot = locked_.add(page);
             explicit_bzero(page.data(), page.size());
             if (!slot) return std::unexpected(slot.error());
-            free_.push_back(std::exchange(*place, *slot | kLocked));
+            free_.push_back(std::exchange(committed_[address], *slot | kLocked));
             has_moved = true;
         }
     }
@@ -183,48 +166,29 @@ Status PageStore::write_own(uint64_t address, View pages, const MayGrow& may_gro
 
 bool PageStore::drop(AddressRange range) {
     dropped_.push_back(range);
-    return dropped_.size() <= committed_pages_;
+    return dropped_.size() <= committed_.size();
 }
 
-void PageStore::release(Slot& slot) {
-    if (slot && !(slot & kOfFamily)) slot& kLocked ? locked_.release(slot & ~kLocked) : free_.push_back(slot);
-    slot = 0;
+void PageStore::release(Slot slot) {
+    if (!slot || (slot & kOfFamily)) return;
+    if (slot & kLocked) return locked_.release(slot & ~kLocked);
+    free_.push_back(slot);
 }
 
 void PageStore::release_all(Index& index) {
-    for (auto& [number, chunk] : index)
-        for (auto& slot : chunk) release(slot);
-    index.clear();
+    std::exchange(index, {}).for_each([this](uint64_t, Slot slot) { release(slot); });
 }
 
 void PageStore::commit(bool keeps_others) {
     if (!keeps_others) release_all(committed_);
-    for (auto [start, end] : dropped_) {
-        auto chunk = committed_.lower_bound(start / kPage / kChunkPages);
-        for (; chunk != committed_.end() && chunk->first * kChunkPages * kPage < end; ++chunk)
-            for (uint64_t i = 0; i < kChunkPages; i++)
-                if (auto at = (chunk->first * kChunkPages + i) * kPage; start <= at && at < end)
-                    release(chunk->second.at(i));
-    }
-    for (const auto& [number, chunk] : std::exchange(written_, {})) {
-        auto& places = committed_[number];
-        for (uint64_t i = 0; i < kChunkPages; i++) {
-            if (!chunk.at(i)) continue;
-            release(places.at(i));
-            places.at(i) = chunk.at(i);
-        }
-    }
-    if (!dropped_.empty())
-        std::erase_if(committed_, [](const auto& each) { return each.second == Index::mapped_type{}; });
-    count_pages();
+    for (auto range : dropped_) committed_.erase(range, [this](Slot slot) { release(slot); });
+    std::exchange(written_, {}).for_each([this](uint64_t at, Slot slot) {
+        release(std::exchange(committed_[at], slot));
+    });
+    shared_pages_ = 0;
+    if (family_) committed_.for_each([this](uint64_t, Slot slot) { shared_pages_ += slot / kOfFamily; });
     abort();
     if (family_) shrink_file();
-}
-
-void PageStore::count_pages() {
-    shared_pages_ = 0;
-    if (family_) for_each_committed([this](uint64_t, Slot slot) { shared_pages_ += slot / kOfFamily; });
-    committed_pages_ = slots_ - free_.size() + shared_pages_ + locked_.page_count();
 }
 
 // Room may have been reserved for pages that have gone to the family's store.
@@ -245,18 +209,16 @@ void PageStore::abort() {
 }
 
 Result<std::optional<PageStore::Run>> PageStore::read(uint64_t from) {
-    for (auto chunk = committed_.lower_bound(from / kPage / kChunkPages); chunk != committed_.end(); ++chunk) {
-        const auto& slots = chunk->second;
-        uint64_t base = chunk->first * kChunkPages * kPage, first = from > base ? (from - base) / kPage : 0;
-        while (first < kChunkPages && !slots.at(first)) first++;
-        if (first == kChunkPages) continue;
-        uint64_t count = 1;
-        while (first + count < kChunkPages && slots.at(first + count) == slots.at(first) + count) count++;
-        buffer_.resize(count * kPage);
-        OMX_TRY(read_slots(slots.at(first), buffer_));
-        return Run{base + first * kPage, buffer_};
-    }
-    return std::nullopt;
+    constexpr uint64_t kMostPages = 64;
+    auto address = committed_.first_from(from);
+    if (!address) return std::nullopt;
+    Slot first = committed_[*address];
+    uint64_t count = 1;
+    for (; count < kMostPages; count++)
+        if (const auto* slot = committed_.find(*address + count * kPage); !slot || *slot != first + count) break;
+    buffer_.resize(count * kPage);
+    OMX_TRY(read_slots(first, buffer_));
+    return Run{*address, buffer_};
 }
 
 }  // namespace omx

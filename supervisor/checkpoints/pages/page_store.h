@@ -3,10 +3,10 @@
 // and those that it has locked in LockedPages.
 #pragma once
 #include <functional>
-#include <map>
 #include <optional>
 
-#include "loader/os/address_ranges.h"
+#include "loader/pages/page_index.h"
+#include "loader/pages/page_source.h"
 #include "protocol/base/bytes.h"
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
@@ -19,10 +19,7 @@ namespace omx {
 class PageStore {
 public:
     using MayGrow = FamilyStore::MayGrow;
-    struct Run {
-        uint64_t address = 0;
-        View bytes;
-    };
+    using Run = PageSource::Run;
 
     // It has no file until one is loaded from a parcel, which is never in the middle of an increment.
     PageStore() = default;
@@ -52,18 +49,17 @@ public:
     // The part of them that is in the family's store.
     [[nodiscard]] uint64_t shared_bytes() const;
     [[nodiscard]] const std::shared_ptr<FamilyStore>& family() const { return family_; }
-    [[nodiscard]] Ranges ranges() const;
+    [[nodiscard]] Ranges ranges() const { return committed_.ranges(); }
     // For committed pages, by the seed of the family's store. Those that are not in it get a digest that matches
     // nothing.
     [[nodiscard]] std::vector<PageDigest> digests(AddressRange) const;
     [[nodiscard]] uint64_t file_bytes() const;
     [[nodiscard]] int fd() const { return file_.get(); }
-    OMX_FIELDS(file_, committed_, free_, slots_, committed_pages_, family_, shared_pages_, locked_)
+    OMX_FIELDS(file_, committed_, free_, slots_, family_, shared_pages_, locked_)
 
 private:
     using Slot = uint32_t;  // The number of a page in the file, from 1. 0 stands for none.
-    static constexpr uint64_t kChunkPages = 64;
-    using Index = std::map<uint64_t, std::array<Slot, kChunkPages>>;
+    using Index = PageIndex<Slot>;
 
     static constexpr Slot kOfFamily = Slot{1} << 31;  // A flag: the rest is a slot of the family's store.
     static constexpr Slot kLocked = Slot{1} << 30;    // Without that one: the rest is a slot of `locked_`.
@@ -73,10 +69,8 @@ private:
     void set_written(uint64_t address, Slot);
     Status write_own(uint64_t address, View pages, const MayGrow&);
     Status write_shared(uint64_t address, View pages, const MayGrow&);
-    void for_each_committed(const auto& visit) const;
-    void count_pages();
     void shrink_file();
-    void release(Slot&);
+    void release(Slot);
     void release_all(Index&);
 
     UniqueFd file_;
@@ -84,7 +78,7 @@ private:
     std::vector<AddressRange> dropped_;
     std::vector<Slot> free_;  // The lowest is last, so that consecutive pages mostly get consecutive slots.
     Slot slots_ = 0;
-    uint64_t committed_pages_ = 0, shared_pages_ = 0;
+    uint64_t shared_pages_ = 0;
     std::shared_ptr<FamilyStore> family_;
     LockedPages locked_;
     Ranges to_share_, to_lock_;

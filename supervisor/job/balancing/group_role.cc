@@ -80,8 +80,6 @@ void GroupRole::close_idle_link() {
         return;
     else if (!has_had_process_)
         keep_s = kFirstProcessS;
-    else if (retains_pages_ && is_open())
-        keep_s = kIdleLinkS;
     if (now >= used_at_ + keep_s) {
         // The last supervisor says farewell when it exits, and waits for a busy node then.
         bool ends_job = group_.is_leader() && !has_work() &&

@@ -52,8 +52,6 @@ public:
     // The CPU time of the worker's loop so far.
     void on_worker_time(uint64_t microseconds);
     void note_use();
-    // A guest that has gone to another node may come back to the pages that this one retains.
-    void note_retained_pages() { retains_pages_ = true; }
     // The link is closed as soon as nothing is on the node.
     void wind_down() { is_winding_down_ = true; }
     // The node has refused a program.
@@ -79,7 +77,7 @@ private:
     Detacher& detacher_;
     Hooks hooks_;
 
-    bool has_described_node_ = false, retains_pages_ = false;
+    bool has_described_node_ = false;
     struct Loan {
         SupervisorId to = kLeader;
         double until = 0;

@@ -334,7 +334,7 @@ MovedFrame ControlServer::how_far(const Asker& a) {
     auto is = [&](Step step, std::string_view text) { return said.step = step, said.text = text, said; };
     if (p && p->departure) {
         auto step = p->departure->state.phase();
-        if (p->departure->watch && step == MigrationPhase::setup) return is(Step::under_way, "its memory goes, while it runs");
+        if (p->departure->precopy.stage() >= Precopy::Stage::sending && step == MigrationPhase::setup) return is(Step::under_way, "its memory goes, while it runs");
         return is(Step::under_way, step == MigrationPhase::setup   ? "the node fetches what it maps"
                                    : step == MigrationPhase::freezing ? "it comes to rest"
                                                                        : "its memory goes");

@@ -100,7 +100,7 @@ Status Job::run() {
         family_stores_.publish();
         more |= pieces_.send_some();
         more |= outgoing_.send_pages();
-        more |= incoming_.fill_rooms();
+        more |= incoming_.offer_pages();
         if (first_checkpoints_.store_some()) more = true, planner_.on_schedule_change();
         more |= recovery_.tend();
         restorer_.retry_behind_output();

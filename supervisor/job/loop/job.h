@@ -126,7 +126,6 @@ private:
         auto p = table_.process(pid);
         return p ? p->calls : 0;
     }};
-    PageKeeper keeper_{loop_};
     UniqueFd own_signals_;                                      // signalfd of SIGCHLD and of what asks to end
 
     MigrationRegistry registry_;
@@ -223,10 +222,10 @@ private:
         {.keeps_guest = std::bind_front(&Dispatcher::keeps_guest, &dispatcher_),
          .choose = std::bind_front(&Dispatcher::choose, &dispatcher_)}};
     DeferredWork deferred_{loop_, table_, injector_, session_, syscalls_, signals_, incoming_};
-    OutgoingMigration outgoing_{setup_, link_, stats_, kept_, keeper_, table_, inherited_, registry_, policy_, injector_, session_,
+    OutgoingMigration outgoing_{setup_, link_, stats_, kept_, table_, inherited_, registry_, policy_, injector_, session_,
         old_copies_, requests_, file_server_, mappings_, syscalls_, signals_, detacher_,
         restorer_, first_checkpoints_};
-    IncomingMigration incoming_{setup_, loop_, link_, stats_, shared_, kept_, keeper_, table_, inherited_, registry_, injector_,
+    IncomingMigration incoming_{setup_, loop_, link_, stats_, shared_, kept_, table_, inherited_, registry_, injector_,
         report_, session_, old_copies_, file_server_, protections_, syscalls_, signals_,
         restorer_, recovery_};
     ThreadRestorer restorer_{recalls_, late_writes_.output(), table_, registry_, injector_, requests_, syscalls_,
@@ -234,8 +233,7 @@ private:
     DeputyHandovers deputy_handovers_{loop_, group_, table_, registry_, injector_, report_, session_, termination_,
         {.on_frame = std::bind_front(&Job::on_frame, this)}};
     RelaySource relay_{setup_, loop_, link_, group_, stats_, shared_, kept_, table_, policy_, injector_, session_,
-        requests_, file_server_, protections_, detacher_, incoming_, recovery_, deputy_handovers_,
-        {.on_pages_retained = std::bind_front(&GroupRole::note_retained_pages, &role_)}};
+        requests_, file_server_, protections_, detacher_, incoming_, recovery_, deputy_handovers_};
     RelayTarget arrivals_{setup_, loop_, link_, kept_, table_, registry_, session_, old_copies_, file_server_,
         syscalls_, signals_, termination_, deputy_handovers_,
         {.takes_guests = std::bind_front(&GroupRole::is_open, &role_)}};

@@ -140,8 +140,8 @@ void ProcessDriver::on_homecoming(const HomecomingFrame& frame) {
     if (!p || !p->homecoming || p->homecoming->image || p->state.is_kill_sent()) return;
     if (p->homecoming->is_checkpoint()) return checkpointer_.on_image(*p, frame);
     if (p->homecoming->is_relay()) return relay_.on_image(*p, frame);
-    bool has_rooms = p->coming_ahead && p->coming_ahead->there;
-    incoming_.on_image(*p, frame, has_rooms ? p->coming_ahead->rooms : std::vector<Room>());
+    bool has_rooms = p->coming_ahead && p->coming_ahead->rooms.are_ready_for();
+    incoming_.on_image(*p, frame, has_rooms ? p->coming_ahead->rooms.all() : std::vector<Room>());
 }
 
 // The node cannot send it.

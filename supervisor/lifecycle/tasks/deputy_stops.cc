@@ -114,7 +114,7 @@ void DeputyStops::on_event_stop(HomeTid tid, int status) {
     if (was_to_leave) leave_call(*t);
     if (t->call.take_step_aside_request() && WSTOPSIG(status) == SIGTRAP && deferred_.steps_aside(*t)) return;
     auto& departure = t->process->departure;
-    bool to_watch = departure && departure->precopy == Departure::Precopying::starts;
+    bool to_watch = departure && departure->precopy.stage() == Precopy::Stage::awaits_thread;
     if (to_watch && tid.value == t->process->pid.value) return outgoing_.watch_memory(*t, status);
     int signal = WSTOPSIG(status);
     bool group_stop = signal == SIGSTOP || signal == SIGTSTP || signal == SIGTTIN || signal == SIGTTOU;
@@ -225,7 +225,7 @@ void DeputyStops::on_exit_event(HomeTid tid) {
         outgoing_.breaks_away(p);
     }
     bool to_stop = p.departure && (p.departure->state.phase() == MigrationPhase::freezing ||
-                                   p.departure->precopy == Departure::Precopying::starts);
+                                   p.departure->precopy.stage() == Precopy::Stage::awaits_thread);
     if (to_stop && tid.value == p.pid.value) outgoing_.stay(p, kLeaderless);
     bool ours = t->exit_expected || p.state.is_exiting() || p.state.is_in_exec() || !p.state.has_guest() || !session_.is_up();
     if (!ours) {                                  // killed from outside: its guest must be gone first (F11)

@@ -231,6 +231,9 @@ bool RelaySource::intercepts(const Frame& frame) {
     } else if (frame.type == expect) {
         relay->rooms = ExpectFrame::decode(frame.body).value_or(ExpectFrame()).rooms;
         if (auto sent = send_with_files(*relay->channel, {}, expect, frame.body); !sent) abort(pid, sent.error().what);
+    } else if (frame.type == to_come) {
+        // Release 0.4 asks for this answer at the end of its rounds.
+        link_.send(expected, 0, ExpectedFrame{pid, !relay->rooms.empty()});
     } else {
         pass_pages(*relay, frame);
     }
@@ -241,8 +244,8 @@ void RelaySource::pass_pages(Relay& relay, const Frame& frame) {
     constexpr int kPatienceMs = 1000;
     auto& target = relay.channel->link();
     // A malformed frame would end the link of the next node, and so its other guests.
-    auto pages = frame.type == FrameType::to_come ? PagesFrame() : PagesFrame::decode(frame.body);
-    if (!pages || (frame.type == FrameType::to_come && !ToComeFrame::decode(frame.body)))
+    auto pages = PagesFrame::decode(frame.body);
+    if (!pages)
         return session_.link_lost({fmt::format("the node sent a {} frame that makes no sense", name(frame.type))});
     // These are left over from a relay that was aborted.
     if (frame.type == FrameType::pages ? relay.stage < Stage::restoring : relay.rooms.empty()) return;
@@ -380,7 +383,7 @@ void RelaySource::tend_guest(Relay& relay, Process& p) {
 
 Status RelaySource::commit_guest(Relay& relay, Process& p) {
     OMX_TRY(may_pass_deputy(p, table_.count_away() > 1));
-    auto on_end = [this, node = relay.node.name, has_rooms = !relay.rooms.empty()](Process& process, bool is_taken) {
+    auto on_end = [this, node = relay.node.name](Process& process, bool is_taken) {
         if (!is_taken && detacher_.is_asked_to_end()) process.state.want_home(Cause::asked);
         if (!is_taken) return report_failure(process.pid, "the supervisor for the next node has not taken it");
         stats_.processes.push_back({process.pid.value, process.program, "moved on", node, 0, 0, 0, 0});
@@ -388,9 +391,6 @@ Status RelaySource::commit_guest(Relay& relay, Process& p) {
         requests_.end_relay(process.pid, {.step = MovedFrame::Step::done,
                                           .bytes = process.homecoming->bytes,
                                           .still_us = static_cast<uint64_t>(still.count())});
-        // No process returns to an embedded node, or through the same ssh tunnel.
-        const auto& address = setup_.node_address;
-        if (has_rooms && !address.empty() && !is_tunnel_address(address)) hooks_.on_pages_retained();
     };
     p.homecoming->bytes = relay.bytes;
     pause(relay, false);

@@ -29,16 +29,11 @@ class SupervisorGroup;
 class RelaySource {
 public:
     using Process = DeputyProcess;
-    struct Hooks {
-        // The node retains pages of a guest that has left, for as long as the link is open.
-        std::function<void()> on_pages_retained;
-    };
 
     RelaySource(const JobSetup& setup, Loop& loop, Link& link, SupervisorGroup& group, JobStats& stats,
                 SharedFiles& shared, KeptFiles& kept, ProcessTable& table, JobPolicy& policy, DeputyInjector& injector,
                 NodeSession& session, MigrationRequests& requests, FileServer& file_server, Protections& protections,
-                Detacher& detacher, IncomingMigration& incoming, Recovery& recovery, DeputyHandovers& handovers,
-                Hooks hooks)
+                Detacher& detacher, IncomingMigration& incoming, Recovery& recovery, DeputyHandovers& handovers)
         : setup_(setup),
           loop_(loop),
           link_(link),
@@ -56,8 +51,7 @@ public:
           detacher_(detacher),
           incoming_(incoming),
           recovery_(recovery),
-          handovers_(handovers),
-          hooks_(std::move(hooks)) {}
+          handovers_(handovers) {}
 
     void join(MigrationRegistry&);
     // Returns a refusal, or nothing. The outcome goes to the process's requests.
@@ -149,7 +143,6 @@ private:
     IncomingMigration& incoming_;
     Recovery& recovery_;
     DeputyHandovers& handovers_;
-    Hooks hooks_;
     std::map<HomePid, Relay> relays_;
     SpareNodes spare_nodes_{loop_};
     HomePid last_recovery_;

@@ -82,7 +82,6 @@ bool RelayTarget::hear_source(Arrival& arrival) {
 
 Status RelayTarget::on_source_frame(Arrival& arrival, const Frame& frame) {
     if (frame.type != FrameType::expect && frame.type != FrameType::arrival) {
-        arrival.answers_due += frame.type == FrameType::to_come;
         link_.send(frame.type, 0, frame.body, kInOrder);
         return {};
     }

@@ -94,7 +94,7 @@ void FirstCheckpoints::on_departure(Process& p, Departure& departure) {
     auto* guest = begin(p, checkpoint_of(std::move(departure.capture.image), &departure));
     if (!guest) return;
     present(guest->epoch).checkpoint.monotonic = departure.monotonic;
-    auto shared = shared_pages(p.pid, departure.other.family.rooms);
+    auto shared = shared_pages(p.pid, departure.precopy.family().rooms);
     auto room = reserve(p, *guest, bytes_of(shared));
     if (room) room = present(guest->pages).keep_in_memory(present(guest->epoch).checkpoint.locked_ranges());
     if (room) protections_.share_pages(p.pid, present(guest->pages), std::move(shared));
@@ -126,9 +126,7 @@ Result<bool> FirstCheckpoints::store(Protection& guest, HomePid pid, Storing& st
         bytes += std::max<size_t>(run.bytes.size(), kPage);
         if (run.bytes.empty()) continue;
         OMX_TRY(present(guest.pages).write(run.address, run.bytes, protections_.disk_budget_of(guest)));
-        checkpoint::Digests told{pid, kFirstCheckpoint, storing.seed, run.address, {}};
-        for (size_t at = 0; at < run.bytes.size(); at += kPage)
-            told.digests.push_back(storing.hash.digest_of(run.bytes.subspan(at, kPage)));
+        checkpoint::Digests told{pid, kFirstCheckpoint, storing.seed, run.address, storing.hash.digests_of(run.bytes)};
         codec::append<checkpoint::FromHome>(body_, told);
     }
     if (!body_.empty() && setup_.node_features.has(Feature::checkpoints))

@@ -13,42 +13,22 @@
 
 namespace omx {
 
-namespace {
-size_t hash_of(View page) {
-    return std::hash<std::string_view>{}({reinterpret_cast<const char*>(page.data()), page.size()});
-}
-}  // namespace
-
 void note_borrowed(Homecoming& h) {
     if (!h.image->borrows) return;
     h.borrowed = std::make_unique<Borrowed>();
     for (auto& g : h.image->regions) {
         bool can_change = g.kind != RegionKind::vdso && g.kind != RegionKind::shared_file;
         // A page of zeroes may be news, whatever it is of.
-        if (can_change) h.borrowed->ranges.push_back({g.start, g.end, g.kind == RegionKind::shared_anonymous, true});
+        if (can_change) h.borrowed->ranges.push_back({g.start, g.end, g.kind == RegionKind::shared_anonymous, true, false, h.borrowed->pages});
     }
-}
-
-void note_pages(Borrowed& b, const PagesFrame& pages) {
-    for (size_t at = 0; at + kPage <= pages.data.size(); at += kPage)
-        b.pages[pages.address + at] = hash_of(pages.data.subspan(at, kPage));
 }
 
 void IncomingMigration::send_written(Process& p, HomeTid tid) {
     constexpr size_t kRunBytes = 1 << 20;
-    static const size_t untouched = hash_of(View(Bytes(kPage)));
     auto source = PageSource::open(tid, p.borrowed->ranges);
     if (!source || !session_.is_up()) return;
-    for (auto run = source->next(kRunBytes); run && *run; run = source->next(kRunBytes)) {
-        View all((*run)->bytes);
-        for (size_t at = 0; at + kPage <= all.size(); at += kPage) {
-            auto page = all.subspan(at, kPage);
-            auto [known, is_new] = p.borrowed->pages.try_emplace((*run)->address + at, untouched);
-            auto hash = hash_of(page);
-            if (std::exchange(known->second, hash) == hash) continue;
-            link_.send(FrameType::written, 0, PagesFrame{p.pid, known->first, false, page});
-        }
-    }
+    for (auto run = source->next(kRunBytes); run && *run; run = source->next(kRunBytes))
+        if (auto [address, pages] = **run; !pages.empty()) link_.send(FrameType::written, 0, PagesFrame{p.pid, address, false, pages});
 }
 
 void IncomingMigration::give_back(Process& p, HomeTid tid) {

@@ -476,12 +476,10 @@ void IncomingMigration::lead_on(Process& p) {
     p.state.call_off_return(false);
     if (is_called_off && h.reason.cause == Cause::asked && h.may_stay()) return cannot_come_home(p, Cause::called_off);
     h.state.advance(MigrationPhase::transferring);
-    auto kept = keeper_.take(p.pid);
     auto inherited = inherited_.restored(p.pid);
-    if ((kept.empty() && inherited.empty()) || !h.in_place.empty()) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, h.whole});
-    h.filler.emplace(ExpectFrame{p.pid, {}, rooms_in(h.image->regions), new_digest_seed()}, link_).put_back(std::move(kept));
-    h.filler->offer(h.lead, std::move(inherited));
-    filling_.push_back(p.pid);
+    if (inherited.empty() || !h.in_place.empty()) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, h.whole});
+    h.offer.emplace(ExpectFrame{p.pid, {}, {}, new_digest_seed()}, h.lead, inherited);
+    offering_.push_back(p.pid);
 }
 
 // It has done a piece.

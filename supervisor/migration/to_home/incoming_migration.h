@@ -33,7 +33,7 @@ public:
     using Process = DeputyProcess;
 
     IncomingMigration(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, SharedFiles& shared,
-                      KeptFiles& kept, PageKeeper& keeper, ProcessTable& table, InheritedPages& inherited,
+                      KeptFiles& kept, ProcessTable& table, InheritedPages& inherited,
                       const MigrationRegistry& registry, DeputyInjector& injector, JobReport& report,
                       NodeSession& session, OldCopies& old_copies, FileServer& file_server, Protections& protections,
                       SyscallServer& syscalls, SignalRouter& signals, ThreadRestorer& restorer, Recovery& recovery)
@@ -43,7 +43,6 @@ public:
           stats_(stats),
           shared_(shared),
           kept_(kept),
-          keeper_(keeper),
           table_(table),
           inherited_(inherited),
           registry_(registry),
@@ -78,13 +77,13 @@ public:
     void on_borrowers_call(Thread&);
     void on_expect(const ExpectFrame&);
     void make_rooms(Thread&);
-    void tell_rooms(Process&, bool there);
     void on_to_come(const ToComeFrame&);
-    bool fill_rooms();
+    bool offer_pages();
     void on_pages_ahead(const PagesFrame&);
 
 private:
     void lead_on(Process&);
+    bool offer_some(Process&);
     bool fills_served_pages(Process&);
     RoomWaits room_waits();
     Status plan_death(Process&);
@@ -106,7 +105,6 @@ private:
     JobStats& stats_;
     SharedFiles& shared_;
     KeptFiles& kept_;
-    PageKeeper& keeper_;
     ProcessTable& table_;
     InheritedPages& inherited_;
     const MigrationRegistry& registry_;
@@ -124,8 +122,8 @@ private:
     Alarm due_{loop_, [this] { go_on_who_is_due(); }};  // Fires when a process in early_ may resume.
     std::vector<HomePid> early_;                        // These have arrived, but their clocks are ahead of home's.
     std::unordered_map<uint64_t, ComingMemory> shared_memory_;  // By the node's inode.
-    // Processes whose retained pages are being put back.
-    std::vector<HomePid> filling_;
+    // Processes whose node is being told which pages their deputies have.
+    std::vector<HomePid> offering_;
     RoomWaits room_waits_ = room_waits();
 };
 
@@ -135,7 +133,6 @@ void plan_ops(Homecoming&, std::vector<SlotOp>);
 bool lies_in_memory(const std::vector<Region>&, uint64_t start, uint64_t end);
 void plan_traits(DeputyProcess&);
 void note_borrowed(Homecoming&);
-void note_pages(Borrowed&, const PagesFrame&);
 std::vector<SlotOp> stop_cpu_timers(DeputyThread& lead);
 void note_stopped_timers(DeputyThread& lead, Image&);
 

@@ -50,89 +50,74 @@ void IncomingMigration::on_expect(const ExpectFrame& expect) {
     auto p = table_.process(expect.pid);
     if (!p || !p->state.is_remote() || p->homecoming || p->state.has_outdated_guest())
         return link_.send(FrameType::expected, 0, ExpectedFrame{expect.pid, false});
-    p->coming_ahead = std::make_unique<ComingAhead>(expect.rooms, RoomFiller(expect, link_));
+    auto answer = [this, pid = expect.pid](bool are_ready) {
+        link_.send(FrameType::expected, 0, ExpectedFrame{pid, are_ready});
+    };
+    p->coming_ahead = std::make_unique<ComingAhead>(ArrivingRooms(expect, true, answer));
     p->state.ask(Next::watch_errands);
 }
 
-// What has been kept of it goes into them first.
-void IncomingMigration::tell_rooms(Process& p, bool there) {
-    auto& ahead = *p.coming_ahead;
-    ahead.made = ahead.told = true, ahead.fills = there;
-    if (!there) return link_.send(FrameType::expected, 0, ExpectedFrame{p.pid, false});
-    ahead.filler.put_back(keeper_.take(p.pid));
-    filling_.push_back(p.pid);
-}
-
+// Release 0.4 asks for this answer at the end of its rounds.
 void IncomingMigration::on_to_come(const ToComeFrame& frame) {
-    auto p = table_.process(frame.pid);
-    auto ahead = p ? p->coming_ahead.get() : nullptr;
-    if (!ahead || !ahead->there || !lie_in(ahead->rooms, frame.pages))
-        return link_.send(FrameType::expected, 0, ExpectedFrame{frame.pid, false});
-    ahead->filler.make(frame.pages);
-    if (!std::exchange(ahead->fills, true)) filling_.push_back(p->pid);
+    const auto* p = table_.process(frame.pid);
+    bool are_ready = p && p->coming_ahead && p->coming_ahead->rooms.are_ready_for() && !p->state.is_return_called_off();
+    link_.send(FrameType::expected, 0, ExpectedFrame{frame.pid, are_ready});
 }
 
 // In every turn of the loop. True: there is more to do at once.
-bool IncomingMigration::fill_rooms() {
-    auto fills_ahead = [this](Process& p) {
-        auto& ahead = *p.coming_ahead;
-        if (!p.state.is_return_called_off() && ahead.filler.step(ending_thread(p).tid)) return true;
-        ahead.fills = false, ahead.there |= !p.state.is_return_called_off();
-        return link_.send(FrameType::expected, 0, ExpectedFrame{p.pid, !p.state.is_return_called_off()}), false;
-    };
-    auto fills_while_it_stands = [this](HomePid pid, Homecoming& h) {
-        if (!h.filler || h.state.phase() != MigrationPhase::transferring) return false;
-        if (h.filler->step(h.lead)) return true;
-        h.filler.reset();
-        return link_.send(FrameType::ready, 0, ReadyFrame{pid, h.whole}), false;
-    };
-    std::erase_if(filling_, [&](HomePid pid) {
-        auto p = table_.process(pid);
-        if (!p || !session_.is_up()) return true;
-        if (p->homecoming) return !fills_while_it_stands(pid, *p->homecoming);
-        return !p->coming_ahead || !p->coming_ahead->fills || !fills_ahead(*p);
-    });
-    return !filling_.empty();
+bool IncomingMigration::offer_pages() {
+    for (auto pid : std::exchange(offering_, {}))
+        if (auto* p = table_.process(pid); p && session_.is_up() && offer_some(*p)) offering_.push_back(pid);
+    return !offering_.empty();
 }
 
-// A deputy's main thread is idle, and what was there before is gone. Children of its process don't get these mappings.
+// True: there is more. Without a pre-copy the node hears of the deputy's pages in the downtime.
+bool IncomingMigration::offer_some(Process& p) {
+    if (!p.homecoming) {
+        if (!p.coming_ahead || p.coming_ahead->rooms.stage() != ArrivingRooms::Stage::offering) return false;
+        if (p.state.is_return_called_off()) p.coming_ahead->rooms.refuse();
+        return p.coming_ahead->rooms.send_digests(link_);
+    }
+    auto& h = *p.homecoming;
+    if (!h.offer || h.state.phase() != MigrationPhase::transferring) return false;
+    if (h.offer->send_some(link_)) return true;
+    h.offer.reset();
+    link_.send(FrameType::ready, 0, ReadyFrame{p.pid, h.whole});
+    return false;
+}
+
+// A deputy's main thread is idle, and what was there before is gone.
 void IncomingMigration::make_rooms(Thread& t) {
     auto& p = *t.process;
-    auto& ahead = p.coming_ahead;
-    if (!ahead || ahead->told || !session_.is_up()) return;
-    if (!ahead->made && setup_.node_features.has(Feature::families))
-        ahead->filler.offer(t.tid, inherited_.staging_for(p.pid, ahead->rooms));
-    auto rooms = ahead->rooms;
-    std::erase_if(rooms, [&](const Room& room) { return find_staged(ahead->filler.staging(), room.range); });
-    if (!std::exchange(ahead->made, true)) {
+    if (!p.coming_ahead || !p.coming_ahead->rooms.are_awaiting_calls() || !session_.is_up()) return;
+    auto& rooms = p.coming_ahead->rooms;
+    if (rooms.stage() == ArrivingRooms::Stage::wanted) {
+        bool knows_families = setup_.node_features.has(Feature::families);
+        auto calls = rooms.map(knows_families ? inherited_.staging_for(p.pid, rooms.all()) : Staging());
         auto ops = unmapping_all_but({}, maps_of(p.pid));
-        if (ops.size() + 2 * rooms.size() > OMX_MAX_OWN_OPS) return tell_rooms(p, false);
-        for (auto& [range, no_reserve] : rooms) {
-            uint64_t flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE | (no_reserve ? MAP_NORESERVE : 0);
-            uint64_t bytes = range.end - range.start;
-            ops.push_back(op(SYS_mmap, {range.start, bytes, PROT_READ | PROT_WRITE, flags, ~0ull, 0}));
-            ops.push_back(op(SYS_madvise, {range.start, bytes, MADV_DONTFORK}));
-        }
+        std::ranges::copy(slot_ops(calls), std::back_inserter(ops));
+        if (ops.size() > OMX_MAX_OWN_OPS) return rooms.refuse();
         if (!ops.empty()) return injector_.post_ours(t, ops);
     }
-    tell_rooms(p, !p.state.is_return_called_off() && has_mapped(p.pid, rooms));
+    if (p.state.is_return_called_off() || !has_mapped(p.pid, rooms.unstaged())) return rooms.refuse();
+    rooms.offer(t.tid);
+    offering_.push_back(p.pid);
 }
 
 void IncomingMigration::on_pages_ahead(const PagesFrame& pages) {
-    auto p = table_.process(pages.pid);
-    if (!p || p->homecoming || !p->coming_ahead || !p->coming_ahead->there || pages.data.empty()) return;
-    AddressRange range{pages.address, pages.address + pages.data.size()};
-    if (!lie_in(p->coming_ahead->rooms, {&range, 1}))
-        return session_.link_lost({"the node sent memory ahead that it didn't announce"});
+    auto* p = table_.process(pages.pid);
+    if (!p || p->homecoming || !p->coming_ahead || !p->coming_ahead->rooms.are_ready_for() || pages.data.empty())
+        return;
     auto& ahead = *p->coming_ahead;
+    AddressRange range{pages.address, pages.address + pages.data.size()};
+    if (!ahead.rooms.are_ready_for({&range, 1}))
+        return session_.link_lost({"the node sent memory ahead that it didn't announce"});
     ahead.bytes += pages.data.size();
     if (!ahead.trouble.empty()) return;
-    ProcessMemory memory;
-    memory.through(ending_thread(*p).tid);  // its main one may have ended
+    ProcessMemory memory(ending_thread(*p).tid);  // Its main thread may have ended.
     if (!ahead.budget.allows(p->pid, pages.data.size()))
         ahead.trouble = kNoMemoryLeft;
-    else if (!write_staged(ahead.filler.staging(), pages.address, pages.data,
-                           [&](uint64_t at, View data) { return memory.fill(GuestAddr(at), data); }))
+    else if (!ahead.rooms.write(pages, [&](uint64_t at, View data) { return memory.fill(GuestAddr(at), data); }))
         ahead.trouble = "its memory can't be written";
 }
 
@@ -151,13 +136,10 @@ Result<Unstaging> IncomingMigration::plan_rooms(Process& p, const std::vector<Ma
         compared = guest->pages->ranges();
     if (!h.is_recovery && !h.borrowed)
         for (auto& room : rooms_in(regions)) compared.push_back(room.range);
-    auto staged = h.in_place.empty() ? inherited_.restore(p.pid, regions, compared)
-                                     : unstage(ahead->filler.staging(), regions, h.in_place);
-    if (!staged) return staged;
-    auto unstaged = without(h.in_place, staged->regions);
-    auto ops = unmapping_all_but(unstaged, maps);
-    for (auto& piece : unstaged) ops.push_back(op(SYS_madvise, {piece.start, piece.end - piece.start, MADV_DOFORK}));
-    plan_ops(h, std::move(ops));
+    auto unstaged = h.in_place;
+    auto staged =
+        unstaged.empty() ? inherited_.restore(p.pid, regions, compared) : ahead->rooms.unstage(regions, unstaged);
+    if (staged) plan_ops(h, unmapping_all_but(unstaged, maps));
     return staged;
 }
 

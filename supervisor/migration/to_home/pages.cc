@@ -33,14 +33,14 @@ void IncomingMigration::on_pages(const PagesFrame& pages) {
         p->state.is_kill_sent() || p->state.is_guest_gone())
         return;
     auto& h = *p->homecoming;
-    if (h.filler) return session_.link_lost({"the node sent memory home before it was asked for"});
+    if (h.offer) return session_.link_lost({"the node sent memory home before it was asked for"});
     if (!pages.data.empty()) {
         if (!lies_in_memory(h.image->regions, pages.address, pages.address + pages.data.size()))
             return session_.link_lost({"the node sent memory home that the process doesn't have"});
         h.bytes += pages.data.size();
         if (!h.budget.allows(p->pid, pages.data.size()) && h.may_stay()) return cannot_come_home(*p, kNoMemoryLeft);
         if (!h.fill(pages.address, pages.data)) return cannot_come_home(*p, "its memory can't be written");
-        if (h.borrowed) note_pages(*h.borrowed, pages);
+        if (h.borrowed) h.borrowed->pages->put(pages.address, h.borrowed->pages->digests_of(pages.data));
     }
     if (!pages.last) return;
     h.all_here = true;

@@ -120,10 +120,12 @@ void OutgoingMigration::have_expected(Process& p) {
     auto registrar = [&](UniqueFd file, const std::string&) { return file_server_.register_file(p.pid, std::move(file)); };
     auto all = company_of(p);
     bool others_stand = std::ranges::any_of(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::setup; });
-    auto& other = p.departure->other;
-    if (!others_stand) other = OtherSide::of(p.pid, setup_.node_features.has(Feature::families));
+    auto& precopy = p.departure->precopy;
+    if (!others_stand) precopy = Precopy::plan(p.pid, setup_.node_features.has(Feature::families));
     p.has_stub = true;
-    auto expect = other.expect(p.pid, files_mapped_by(p.pid, registrar, file_server_.lookups().found_for(p.pid)));
+    auto expect = precopy.announcement();
+    expect.pid = p.pid;
+    expect.files = files_mapped_by(p.pid, registrar, file_server_.lookups().found_for(p.pid));
     if (setup_.node_features.has(Feature::containers)) expect.inner = p.ids.inner_pid();
     link_.send(FrameType::expect, 0, expect);
     // It would take home's memory while the node fetches its files.
@@ -150,12 +152,10 @@ std::vector<DeputyProcess*> OutgoingMigration::company_of(const Process& p) {
     return all;
 }
 
-// Of its files and rooms; later, of the pages that are to come.
 void OutgoingMigration::on_expected(const ExpectedFrame& expected) {
     auto d = awaits_rooms(expected.pid, expected.has_rooms);
     if (!d) return;
     auto& p = *table_.process(expected.pid);
-    if (d->precopy == Departure::Precopying::waits_for_pages) d->precopy = Departure::Precopying::no;
     if (!std::exchange(d->expected_there, true) && expected.has_rooms) start_precopy(p, expected.stop_and_copy);
     stop_to_leave(p);
     leave_if_all_rest(p);
@@ -164,7 +164,7 @@ void OutgoingMigration::on_expected(const ExpectedFrame& expected) {
 // The node takes the members of a family one by one, and says twice a second that it is not ready. A stopped process takes no signal.
 void OutgoingMigration::wait_for_turn(Process& p) {
     auto& d = *p.departure;
-    if (!d.company->is_new_worker || !d.other.family || d.company->all.size() > 1) return;
+    if (!d.company->is_new_worker || !d.precopy.family() || d.company->all.size() > 1) return;
     d.has_rooms = true;
     TaskStatus status(p.pid);
     if (status.pending() & ~status.mask("SigBlk") & ~status.mask("SigIgn") & ~(uint64_t{1} << (SIGWINCH - 1))) return stay(p, "it has got a signal");
@@ -175,7 +175,7 @@ void OutgoingMigration::stop_to_leave(Process& p) {
     auto all = company_of(p);
     auto may_stop = [&](Process* each) {
         auto& d = *each->departure;
-        return d.state.phase() != MigrationPhase::setup || (d.expected_there && d.precopy == Departure::Precopying::no);
+        return d.state.phase() != MigrationPhase::setup || (d.expected_there && !d.precopy.is_busy());
     };
     if (!std::ranges::all_of(all, may_stop)) return;
     std::erase_if(all, [](Process* each) { return each->departure->state.phase() != MigrationPhase::setup; });
@@ -215,7 +215,7 @@ void OutgoingMigration::leave_if_all_rest(Process& p) {
     auto all_rest = [&](Process* each) {
         return each->departure->state.phase() == MigrationPhase::freezing && std::ranges::all_of(each->threads, rests) &&
                count(*each) == each->threads.size() && each->departure->expected_there &&
-               each->departure->precopy == Departure::Precopying::no;
+               !each->departure->precopy.is_busy();
     };
     if (!std::ranges::all_of(company_of(p), all_rest) || takes_newcomers_along(p)) return;
     p.departure->company->others.emplace(p.departure->company->all);

@@ -44,14 +44,14 @@ void DeferredWork::look_at_errands() {
         auto p = table_.process(pid);
         if (!p || !p->state.is_remote() || p->homecoming || !session_.is_up()) continue;
         auto lead = table_.thread(HomeTid(pid.value));
-        bool room_awaited = p->coming_ahead && !p->coming_ahead->told;
+        bool room_awaited = p->coming_ahead && p->coming_ahead->rooms.are_awaiting_calls();
         if (p->emptying.empty() && !room_awaited) continue;
         again = true;
         bool busy = lead && lead->call.has_guest_call(), there = lead && !lead->call.has_ended();
         if (there && !busy) continue;
         auto lasts = there ? steady_clock::now() - lead->call.active()->since : nanoseconds::max();
         if (there && lasts >= kLong && may_step_aside(*lead)) lead->call.ask_to_step_aside(), interrupt(*lead);
-        else if (room_awaited && lasts >= kTooLong) incoming_.tell_rooms(*p, false);                 // it comes as it is
+        else if (room_awaited && lasts >= kTooLong) p->coming_ahead->rooms.refuse();                 // it comes as it is
     }
     if (again) errands_look_.ring_in(kLong);
 }

@@ -65,7 +65,7 @@ void DeferredWork::go_on_emptying() {
         auto p = table_.process(pid);
         auto t = table_.thread(HomeTid(pid.value));
         if (!p || !t || !p->state.is_remote() || p->homecoming) return true;
-        if (p->emptying.empty() && (!p->coming_ahead || p->coming_ahead->told)) return true;
+        if (p->emptying.empty() && (!p->coming_ahead || !p->coming_ahead->rooms.are_awaiting_calls())) return true;
         if (t->call.is_idle() && !t->call.active() && !t->call.queued()) go_on_emptying(*t);
         return false;
     });

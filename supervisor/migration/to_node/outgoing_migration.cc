@@ -139,10 +139,7 @@ Status OutgoingMigration::take_image(Process& p) {
     OMX_TRY(leave_room_for_deputy(capture->image.regions));
     d.capture = std::move(*capture);
     d.all_own = d.capture.own;
-    if (d.watch) {
-        auto in_place = d.watch->settle(d.capture.own, d.capture.watched, d.capture.image.regions);
-        if (in_place) d.in_place = std::move(*in_place);           // else all goes once more
-    }
+    d.in_place = d.precopy.settle(d.capture.own, d.capture.watched, d.capture.image.regions);
     auto& image = d.capture.image;
     auto timers = cpu_timers_of(p);
     if (!timers) return std::unexpected(timers.error());
@@ -406,8 +403,8 @@ void OutgoingMigration::run_errands(Process& p) {
     auto idle = [](auto& t) { return t.second->call.is_idle(); };
     if (*posted || d.state.phase() != MigrationPhase::dumping || !std::ranges::all_of(p.threads, idle)) return;
     if (auto sound = check_image(d.capture.image); !sound) return stay(p, sound.error().what);
-    if (d.watch && d.watch->send_family_first(d.capture.own, d.in_place)) d.precopy = Departure::Precopying::goes_on, sending_.push_back(p.pid);
-    if (d.precopy == Departure::Precopying::goes_on) return;
+    if (d.precopy.send_family_first(d.capture.own, d.in_place)) sending_.push_back(p.pid);
+    if (d.precopy.is_busy()) return;
     Bytes body = d.writes.encode(d.capture.image);
     if (body.size() > kMaxFrameBytes / 2) return stay(p, "its memory has too many pieces");
     if (auto why = shares_no_more(d); !why.empty()) return stay(p, why);
@@ -433,9 +430,9 @@ bool OutgoingMigration::send_pages() {
         auto p = table_.process(pid);
         if (!p || !p->departure || !session_.is_up()) return true;
         auto& d = *p->departure;
-        if (d.precopy == Departure::Precopying::goes_on) {
+        if (d.precopy.stage() == Precopy::Stage::sending) {
             more |= precopy(*p);
-            return !p->departure || p->departure->precopy != Departure::Precopying::goes_on;
+            return !p->departure || !p->departure->precopy.is_busy();
         }
         if (d.state.phase() != MigrationPhase::transferring) return true;
         if (link_.queued_bytes() >= kQueueBytes) return false;
@@ -464,10 +461,9 @@ void OutgoingMigration::has_left(Process& p) {
     for (auto& s : d->capture.image.threads)
         if (auto t = table_.thread(s.tid)) t->scheduling = s.scheduling;
     auto& lead = *table_.thread(HomeTid(p.pid.value));
-    p.emptying = inherited_.keep(p.pid, d->capture.image, d->other.family);
+    p.emptying = inherited_.keep(p.pid, d->capture.image, d->precopy.family());
     std::ranges::move(emptying(d->capture.kept, d->capture.image), std::back_inserter(p.emptying));
-    if (d->watch) d->watch->unwatch_family(), keeper_.keep(p.pid, d->watch->take_kept());
-    p.still_watched = std::move(d->watch);
+    p.still_watched = d->precopy.release_tracker();
     registry_.resume(p, Resumption::left_home);
     first_checkpoints_.on_departure(p, *d);
     signals_.tell_of_signals(p, d->signals);                       // ahead of the guest's next instruction
@@ -547,10 +543,7 @@ void OutgoingMigration::join(MigrationRegistry& registry) {
         .resume = [this](Process& p, Resumption how) {
             if (how == Resumption::came_home) keep_who_shares_files_with(p);
         },
-        .forget = [this](Process& p, ProgramEnd) {
-            breaks_away(p);
-            keeper_.take(p.pid);
-        }});
+        .forget = [this](Process& p, ProgramEnd) { breaks_away(p); }});
 }
 
 }  // namespace omx

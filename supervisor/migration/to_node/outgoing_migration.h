@@ -31,9 +31,9 @@ public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    OutgoingMigration(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, PageKeeper& keeper,
-                      ProcessTable& table, InheritedPages& inherited, const MigrationRegistry& registry,
-                      JobPolicy& policy, DeputyInjector& injector, NodeSession& session, OldCopies& old_copies,
+    OutgoingMigration(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table,
+                      InheritedPages& inherited, const MigrationRegistry& registry, JobPolicy& policy,
+                      DeputyInjector& injector, NodeSession& session, OldCopies& old_copies,
                       MigrationRequests& requests, FileServer& file_server, DeputyMappings& mappings,
                       SyscallServer& syscalls, SignalRouter& signals, Detacher& detacher, ThreadRestorer& restorer,
                       FirstCheckpoints& first_checkpoints)
@@ -41,7 +41,6 @@ public:
           link_(link),
           stats_(stats),
           kept_(kept),
-          keeper_(keeper),
           table_(table),
           inherited_(inherited),
           registry_(registry),
@@ -91,7 +90,6 @@ private:
     Status is_alone(Process&);
     Departure* awaits_rooms(HomePid, bool node_has_some);
     void start_precopy(Process&, bool stop_and_copy);
-    void send_ahead(Process&, Result<Precopy>);
     bool precopy(Process&);
     void wait_for_turn(Process&);
     void has_left(Process&);
@@ -102,7 +100,6 @@ private:
     Link& link_;
     JobStats& stats_;
     KeptFiles& kept_;
-    PageKeeper& keeper_;
     ProcessTable& table_;
     InheritedPages& inherited_;
     const MigrationRegistry& registry_;

@@ -49,10 +49,8 @@ struct Departure {
     std::vector<PageRange> all_own;      // As capture.own, before what need not be sent was left out.
     UnfinishedWrites writes;
     bool expected_there = false;         // the node has what it maps
-    OtherSide other;                     // … and room for what goes while it runs: see precopy.cc
-    bool has_rooms = false;
-    enum class Precopying { no, starts, goes_on, waits_for_pages } precopy = Precopying::no;
-    std::optional<Precopy> watch;
+    Precopy precopy;
+    bool has_rooms = false;              // the node, for that
     std::vector<AddressRange> in_place;  // what needn't go any more
     std::vector<HomePid> neighbours;     // who had its memory or its descriptors, too, when it was asked to leave
     std::optional<Reason> given_up;      // why it stays, as soon as its main thread can be asked to go back

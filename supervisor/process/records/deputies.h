@@ -165,7 +165,7 @@ struct DeputyProcess {
     bool is_in_its_own_code() const { return !state.is_remote() && !homecoming && !departure; }
     std::unique_ptr<Borrowed> borrowed;       // it is home, and its parent waits in a vfork on the node
     std::vector<SlotOp> emptying;             // what is left to take away of its memory
-    std::optional<Precopy> still_watched;     // that: to stop watching takes long as long as it is there
+    std::optional<WriteTracker> still_watched;// that: to stop watching takes long as long as it is there
 };
 
 // A thread that stands in front of its ptrace(2) until these have been let go of (debuggers.cc).

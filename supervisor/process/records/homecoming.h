@@ -8,12 +8,10 @@
 #include <memory>
 #include <optional>
 #include <set>
-#include <unordered_map>
 
 #include "loader/image/image.h"
-#include "loader/pages/page_source.h"
-#include "loader/pages/precopy.h"
-#include "loader/pages/room_filler.h"
+#include "loader/os/memory_left.h"
+#include "loader/pages/arriving_rooms.h"
 #include "loader/pages/shared_parts.h"
 #include "protocol/migration/migration_state.h"
 #include "protocol/wire/reasons.h"
@@ -27,7 +25,7 @@ namespace omx {
 // Memory that the child of a vfork has borrowed: what was in it when it came home (borrowed.cc).
 struct Borrowed {
     std::vector<PageRange> ranges;
-    std::unordered_map<uint64_t, size_t> pages;  // address to hash
+    std::shared_ptr<PageDigests> pages = std::make_shared<PageDigests>(new_digest_seed());
 };
 
 // Memory that processes share which are on their way home. Mapped here, too, until the last of them has it: else one that
@@ -43,11 +41,7 @@ struct ComingMemory {
 
 // It still runs on the node, and its memory comes (remote/migration/precopy.cc). Its deputy has mapped these.
 struct ComingAhead {
-    std::vector<Room> rooms;
-    RoomFiller filler;
-    bool made = false, told = false;     // its deputy has been asked for them; it has nothing more to do for them
-    bool fills = false;                  // the node waits for that to end
-    bool there = false;                  // and it knows all that is in them
+    ArrivingRooms rooms;
     std::string_view trouble{};          // why not all that has come has been written
     MemoryBudget budget{};
     uint64_t bytes = 0;
@@ -81,7 +75,7 @@ struct Homecoming {
     HomeTid lead;                        // the thread that does it
     Errands work;
     std::vector<AddressRange> in_place;  // of its memory
-    std::optional<RoomFiller> filler;    // if none is, but some has been kept
+    std::optional<PageOffer> offer;      // if none is, but its deputy has some
     std::vector<uint32_t> whole;         // files that can't be mapped here: their pages travel
     UniqueFd memory;                     // /proc/PID/mem
     std::vector<SharedPart> shared;      // where it has memory that it shares
