@@ -62,8 +62,6 @@ public:
     virtual Piece allocate(size_t bytes, size_t alignment) = 0;
     virtual Piece allocate_before_guard(size_t bytes) = 0;      // the byte behind it is not mapped for the deputy
     virtual DeputyAddr bad_address() const = 0;                 // never mapped there
-    // Uses bytes of the frame where they are, to save copying them; an empty piece: copy them. Only in-buffers.
-    virtual Piece adopt(View) { return {}; }
 };
 
 struct OutPiece {                // an out-buffer as laid out, with all that is needed to send it back

@@ -1,9 +1,9 @@
 #include "protocol/syscalls/trace.h"
+#include "protocol/syscalls/heap_arena.h"
 #include "protocol/syscalls/trace_names.h"
 #include <algorithm>
 #include <cstring>
 #include <fmt/ranges.h>
-#include <list>
 #include <sys/uio.h>
 
 namespace omx {
@@ -11,29 +11,6 @@ namespace omx {
 namespace {
 
 constexpr size_t kShownBytes = 32, kShownStrings = 8;
-
-// Lays a call out for reading only: what would be the deputy's pointers are ours.
-class ReadingArena : public Arena {
-public:
-    Piece allocate(size_t bytes, size_t) override {
-        pieces_.emplace_back(bytes);
-        std::byte* at = pieces_.back().data();
-        return {at, DeputyAddr(reinterpret_cast<uint64_t>(at))};
-    }
-    Piece allocate_before_guard(size_t bytes) override { return allocate(bytes, 1); }
-    DeputyAddr bad_address() const override { return DeputyAddr(1); }
-
-    // The laid-out bytes from a pointer on; empty for one that is not ours to follow.
-    View from(uint64_t pointer) const {
-        for (const Bytes& piece : pieces_) {
-            auto start = reinterpret_cast<uint64_t>(piece.data());
-            if (pointer >= start && pointer < start + piece.size()) return View(piece).subspan(pointer - start);
-        }
-        return {};
-    }
-private:
-    std::list<Bytes> pieces_;
-};
 
 std::string quoted(View bytes) {
     size_t shown = std::min(bytes.size(), kShownBytes);
@@ -66,7 +43,7 @@ template <class T> T load(View bytes, size_t at) {
     return v;
 }
 
-std::string strings(const ReadingArena& arena, View array) {
+std::string strings(const HeapArena& arena, View array) {
     std::string text = "[";
     for (size_t i = 0; i * sizeof(uint64_t) < array.size(); ++i) {
         auto pointer = load<uint64_t>(array, i * sizeof(uint64_t));
@@ -79,7 +56,7 @@ std::string strings(const ReadingArena& arena, View array) {
     return text + "]";
 }
 
-std::string vectors(const ReadingArena& arena, View array) {
+std::string vectors(const HeapArena& arena, View array) {
     std::string text = "[";
     for (size_t at = 0; at + sizeof(iovec) <= array.size(); at += sizeof(iovec)) {
         if (at) text += ", ";
@@ -89,7 +66,7 @@ std::string vectors(const ReadingArena& arena, View array) {
     return text + "]";
 }
 
-std::string memory_text(const Arg& arg, uint64_t guest, uint64_t laid, const ReadingArena& arena) {
+std::string memory_text(const Arg& arg, uint64_t guest, uint64_t laid, const HeapArena& arena) {
     View bytes = arena.from(laid);
     std::string address = format_value(Show::address, guest);
     if (bytes.empty()) return address;
@@ -103,7 +80,7 @@ std::string memory_text(const Arg& arg, uint64_t guest, uint64_t laid, const Rea
 }
 
 std::string argument_text(const Form& form, size_t i, const CallHead& head, const HomeCall* call,
-                          const ReadingArena& arena) {
+                          const HeapArena& arena) {
     const Arg& arg = form.args()[i];
     bool named = form.variant && !form.variant->name.empty();
     if (arg.show == Show::command && named) return std::string(form.variant->name);
@@ -133,7 +110,7 @@ std::string format_call(const CallHead& head, View call_body) {
     std::string text = call_text(head.nr) + "(";
     const Row* row = find_row(head.nr);
     if (!row) return text + fmt::format("{:#x})", fmt::join(head.args, ", "));
-    ReadingArena arena;
+    HeapArena arena;
     auto call = decode_call(call_body, arena);
     Form form = form_of(*row, head.args);
     for (size_t i = 0; i < head.args.size() && form.args()[i].show != Show::none; ++i)

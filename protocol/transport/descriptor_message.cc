@@ -27,14 +27,15 @@ Status send_message(int over, View data, std::span<const int> descriptors) {
     return {};
 }
 
-std::optional<DescriptorMessage> receive_message(int over) {
+std::optional<DescriptorMessage> receive_message(int over, int flags) {
     DescriptorMessage message{.data = Bytes(DescriptorMessage::kMaxBytes)};
     Control control;
     iovec piece{message.data.data(), message.data.size()};
     msghdr head{
         .msg_iov = &piece, .msg_iovlen = 1, .msg_control = control.bytes, .msg_controllen = sizeof control.bytes};
-    auto got = TEMP_FAILURE_RETRY(recvmsg(over, &head, MSG_CMSG_CLOEXEC));
+    auto got = TEMP_FAILURE_RETRY(recvmsg(over, &head, flags | MSG_CMSG_CLOEXEC));
     if (got <= 0) return std::nullopt;
+    message.lacks_descriptors = head.msg_flags & MSG_CTRUNC;
     message.data.resize(static_cast<size_t>(got));
     if (const auto* part = CMSG_FIRSTHDR(&head); part && part->cmsg_type == SCM_RIGHTS) {
         Reader numbers(std::as_bytes(std::span(control.bytes)).subspan(CMSG_LEN(0), part->cmsg_len - CMSG_LEN(0)));

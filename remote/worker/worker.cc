@@ -140,8 +140,6 @@ void Worker::on_frame(const Frame& f) {
     }
 }
 
-void Worker::on_file_data(uint64_t, const FileData&) {}
-
 void Worker::on_cache(View body) {
     auto take = [this]<class Message>(const Message& message) {
         if constexpr (std::is_same_v<Message, cache::FileContent>) files_.on_content(message);

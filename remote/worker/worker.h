@@ -49,7 +49,6 @@ private:
     void on_frame(const Frame&);
     void on_cache(View body);
     void on_route(View body);
-    void on_file_data(uint64_t request, const FileData&);
     void on_clock(const ClockFrame&);
     void end_everything();
     void on_side_door();
@@ -85,7 +84,6 @@ private:
         {.sleep_broken_off = std::bind_front(&MigrationDestination::sleep_broken_off, &destination_)}};
     PieceReader pieces_{loop_, link_, setup_.features,
         {.connect_to_cache = std::bind_front(&Contents::connect_to_pieces, &contents_),
-         .on_mapped_data = std::bind_front(&Worker::on_file_data, this),
          .before_cached_data = std::bind_front(&Journals::before_frame, &journals_)}};
     Delegations delegations_{setup_, loop_, link_, guests_, one_way_, pieces_,
         {.forward = [this](auto& t, auto& call) { masks_.tell_mask(t), forwarder_.forward(t, call.notification, call.nr, call.args, call.both); },

@@ -13,7 +13,9 @@
 #include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"
 #include "loader/procfs/mapped_file_id.h"
+#include "protocol/base/descriptor_io.h"
 #include "supervisor/base/slow_io/file_threads.h"
+#include "supervisor/base/slow_io/job_outputs.h"
 #include "supervisor/process/parasite/served_pages.h"
 
 using namespace omx;
@@ -139,4 +141,14 @@ TEST_CASE("served files: their pages are written only after the deputy has copie
     CHECK(pages.next_operations(write).value_or(std::vector<SlotOp>(1)).empty());
     CHECK(written == Writes{{2, 2}, {5, 1}});
     CHECK(pages.is_empty());
+}
+
+TEST_CASE("messages for a full pipe hold nobody up, and arrive in order") {
+    auto [reader, writer] = make_pipe().value();
+    const std::string filling(static_cast<size_t>(fcntl(writer.get(), F_GETPIPE_SZ)), '.');
+    REQUIRE(write_text(writer.get(), filling, ""));
+    for (const auto* text : {"one ", "two ", "three"}) write_message(writer.get(), text);
+    writer.reset();
+    CHECK(read_to_end(reader.get()).value_or("") == filling + "one two three");
+    await_own_outputs();
 }

@@ -12,8 +12,7 @@ namespace omx {
 class PieceReader {
 public:
     struct Hooks {
-        std::function<UniqueFd()> connect_to_cache;                     // Invalid if the node has none.
-        std::function<void(uint64_t, const FileData&)> on_mapped_data;  // Unused; it goes with its last caller.
+        std::function<UniqueFd()> connect_to_cache;  // Invalid if the node has none.
         std::function<void()> before_cached_data;
     };
     struct Range {

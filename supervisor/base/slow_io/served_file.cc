@@ -9,7 +9,6 @@
 #include <sys/sysmacros.h>
 #include <algorithm>
 #include <array>
-#include <cstring>
 #include <map>
 #include <mutex>
 
@@ -50,13 +49,6 @@ bool is_same_served_file(const struct statx& one, const struct statx& other) {
     };
     return identity(one) == identity(other);
 }
-
-struct DescriptorRights {
-    size_t length = CMSG_LEN(sizeof numbers);
-    int level = SOL_SOCKET, type = SCM_RIGHTS;
-    std::array<int, kDescriptorsInMessage> numbers{};
-};
-static_assert(offsetof(DescriptorRights, numbers) == sizeof(cmsghdr));
 
 }  // namespace
 
@@ -211,24 +203,13 @@ std::vector<ServedFile::Shared> ServedFile::receive(int socket, std::span<const 
 }
 
 bool send_rights(int socket, std::span<const int> files) {
-    DescriptorRights rights{.length = CMSG_LEN(files.size_bytes())};
-    std::ranges::copy(files, rights.numbers.begin());
-    char byte = 0;
-    iovec piece{&byte, 1};
-    const msghdr header{
-        .msg_iov = &piece, .msg_iovlen = 1, .msg_control = &rights, .msg_controllen = CMSG_SPACE(files.size_bytes())};
-    return sendmsg(socket, &header, MSG_NOSIGNAL | MSG_DONTWAIT) == 1;
+    return send_message(socket, std::array{std::byte{}}, files).has_value();
 }
 
 bool receive_rights(int socket, std::vector<UniqueFd>& files) {
-    DescriptorRights rights{.length = 0};
-    char byte = 0;
-    iovec piece{&byte, 1};
-    msghdr header{.msg_iov = &piece, .msg_iovlen = 1, .msg_control = &rights, .msg_controllen = sizeof rights};
-    if (recvmsg(socket, &header, MSG_DONTWAIT | MSG_CMSG_CLOEXEC) != 1 || rights.length < CMSG_LEN(0)) return false;
-    for (int file : std::span(rights.numbers).first((rights.length - CMSG_LEN(0)) / sizeof(int)))
-        files.emplace_back(file);
-    return !(header.msg_flags & MSG_CTRUNC);
+    auto message = receive_message(socket, MSG_DONTWAIT);
+    if (message) std::ranges::move(message->descriptors, std::back_inserter(files));
+    return message && !message->descriptors.empty() && !message->lacks_descriptors;
 }
 
 }  // namespace omx

@@ -9,6 +9,7 @@
 
 #include "loader/image/image.h"
 #include "loader/os/mount_kinds.h"
+#include "protocol/transport/descriptor_message.h"
 #include "supervisor/base/slow_io/file_threads.h"
 
 namespace omx {
@@ -75,7 +76,7 @@ private:
     struct statx opened_as_{};
 };
 
-constexpr size_t kDescriptorsInMessage = 253;  // SCM_MAX_FD
+constexpr size_t kDescriptorsInMessage = DescriptorMessage::kMaxDescriptors;
 // Sends one byte and these very descriptors.
 bool send_rights(int socket, std::span<const int> files);
 // Appends those of the next message. False if there is none, or if some are missing.

@@ -13,6 +13,7 @@
 #include "protocol/base/masks.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
+#include "protocol/syscalls/heap_arena.h"
 #include "protocol/syscalls/transfer_piece.h"
 #include "supervisor/files/delegation/late_writes.h"
 #include "supervisor/process/open_files/container_procfs.h"
@@ -81,11 +82,11 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
     if ((flags & O_TRUNC) && guest.mode == RecoverMode::always) return false;
     bool may_create = flags & O_CREAT;
     if (!may_create && guest.mode != RecoverMode::always) return true;
-    arena_.reset();
-    auto call = decode_call(body, arena_);
-    if (!call || arena_.unusual) return false;
+    HeapArena arena;
+    auto call = decode_call(body, arena);
+    if (!call || arena.has_partial_buffer()) return false;
     auto address = call->deputy[head.nr == SYS_openat ? 1 : 0];
-    if (!address || address == arena_.bad_address().value) return false;
+    if (!address || address == arena.bad_address().value) return false;
     std::string_view path(std::bit_cast<const char*>(address));
     if (path == "/dev/null" || path == "/dev/urandom") return true;
     // In a container an absolute link leads us to another file, which only the result shows.
@@ -187,9 +188,10 @@ bool CallGuard::may_be_crossed(Process& p, Protection& guest, const CallHead& wr
 
 std::optional<int64_t> CallGuard::hold(Process& p, Protection& guest, const CallHead& head, View body) {
     if (may_be_crossed(p, guest, head)) return std::nullopt;
-    arena_.reset();
-    auto call = decode_call(body, arena_);
-    if (!call || arena_.unusual || present(guest.epoch).checkpoint.calls.has_far_reaching_call()) return std::nullopt;
+    HeapArena arena;
+    auto call = decode_call(body, arena);
+    if (!call || arena.has_partial_buffer() || present(guest.epoch).checkpoint.calls.has_far_reaching_call())
+        return std::nullopt;
     auto result = present(guest.epoch).output.hold(p.pid, *call, std::bind_front(hooks_.borrow_for_late_writes, p.pid));
     if (!result) return std::nullopt;
     guest.schedule.on_held_output(monotonic_seconds());

@@ -6,7 +6,6 @@
 #include "supervisor/checkpoints/guard/protections.h"
 #include "supervisor/checkpoints/guard/repeat_rules.h"
 #include "supervisor/checkpoints/undo/temporary_files.h"
-#include "supervisor/process/open_files/direct.h"
 
 namespace omx {
 
@@ -64,7 +63,6 @@ private:
     Protections& protections_;
     Hooks hooks_;
     RepeatRules repeats_;
-    OwnArena arena_;
     TemporaryFiles temporary_files_;
 };
 

@@ -5,6 +5,7 @@
 #include "loader/os/local_files.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
+#include "protocol/syscalls/heap_arena.h"
 #include "supervisor/base/options/job_setup.h"
 
 namespace omx {
@@ -58,9 +59,9 @@ std::vector<std::string> RepeatRules::paths_of(HomePid pid, const CallHead& head
             std::filesystem::read_symlink(fmt::format("/proc/{}/fd/{}", pid.value, changed_descriptor(head)), is_closed)
                 .string()};
     }
-    arena_.reset();
-    auto call = decode_call(body, arena_);
-    return call && !arena_.unusual ? paths_changed_by(*call) : std::vector<std::string>();
+    HeapArena arena;
+    auto call = decode_call(body, arena);
+    return call && !arena.has_partial_buffer() ? paths_changed_by(*call) : std::vector<std::string>();
 }
 
 // Even an effect that may be repeated is better made once, as long as that costs little. A checkpoint before an open

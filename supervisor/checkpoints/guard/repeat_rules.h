@@ -3,7 +3,6 @@
 #pragma once
 #include "supervisor/checkpoints/effects/progress_outputs.h"
 #include "supervisor/checkpoints/guard/protections.h"
-#include "supervisor/process/open_files/direct.h"
 
 namespace omx {
 
@@ -25,7 +24,6 @@ private:
     std::vector<std::string> paths_of(HomePid, const CallHead&, View body);
 
     const JobSetup& setup_;
-    OwnArena arena_;
 };
 
 }  // namespace omx

@@ -47,7 +47,6 @@ public:
     // Counts a read by the node. Null if the handle is unknown.
     const NamedFile* begin_read(uint64_t handle);
     void on_file_done(const FileDone& done) { release_file(done.handle); }
-    static void send_files() {}  // Unused; it goes with its last caller.
     const auto& named_files() const { return files_; }
     // Shared memory takes its names from the same counter as files.
     uint64_t& next_handle() { return next_file_; }

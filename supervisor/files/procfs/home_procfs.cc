@@ -10,12 +10,13 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <filesystem>
 #include <memory>
 
+#include "loader/dump/held_files.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/os/process_locks.h"
 #include "protocol/base/kernel_abi.h"
+#include "protocol/syscalls/heap_arena.h"
 #include "protocol/syscalls/trace.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/counters/stats.h"
@@ -31,20 +32,6 @@
 namespace omx {
 
 namespace {
-
-// Room for a call's buffers while the node is asked. Nobody but us writes there, so an end is as good as a guard page.
-class HeapArena : public Arena {
-public:
-    Piece allocate(size_t bytes, size_t) override {
-        auto& piece = pieces_.emplace_back(std::make_unique_for_overwrite<std::byte[]>(bytes));
-        return {piece.get(), DeputyAddr(reinterpret_cast<uint64_t>(piece.get()))};
-    }
-    Piece allocate_before_guard(size_t bytes) override { return allocate(bytes, 1); }
-    DeputyAddr bad_address() const override { return DeputyAddr(0x1000); }
-
-private:
-    std::vector<std::unique_ptr<std::byte[]>> pieces_;
-};
 
 // Where the call says that it wants to read or write, if it does.
 std::optional<uint64_t> offset_of(uint32_t nr, const CallArgs& args) {
@@ -134,11 +121,9 @@ std::string text_unless_locked(int file, HomeTid subject) {
 // Of a process that leaves home in the middle of such a text: it will go on in that one.
 void HomeProcfs::keep_texts(Process& p) {
     auto& lead = *table_.thread(HomeTid(p.pid.value));
-    std::error_code gone;
-    for (auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fd", p.pid.value), gone)) {
-        auto path = parse_proc_path(std::filesystem::read_symlink(entry.path(), gone).native());
+    for (const auto& [name, number] : descriptors_by_name(lead.tid)) {
+        auto path = parse_proc_path(name);
         if (!path || !is_text(path->file)) continue;
-        auto number = std::stoi(entry.path().filename());
         auto file = borrow_descriptor(lead, number);
         struct stat st{};
         if (!file || fstat(file->get(), &st) < 0 || !(path = subject_of(file->get(), lead.tid, p.ids))) continue;

@@ -15,6 +15,7 @@
 #include "loader/os/task_status.h"
 #include "loader/os/local_files.h"
 #include "protocol/base/kernel_abi.h"
+#include "protocol/syscalls/heap_arena.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
@@ -105,12 +106,12 @@ Sink sink_of_long_write(const DeputyThread& t, uint32_t nr, const CallArgs& args
 }
 
 void SyscallServer::answer_not_begun(const Thread& t, const CallHead& head, const CallOrigin& from, View body, bool is_overtaken) {
-    own_arena_.reset();
-    auto call = decode_call(body, own_arena_);
-    if (own_arena_.unusual) return answer_without_deputy(head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
+    HeapArena arena;
+    auto call = decode_call(body, arena);
+    if (arena.has_partial_buffer()) return answer_without_deputy(head, from, {.result = -EINTR, .restart = abi::kErestartNoIntr});
     if (!call) return session_.link_lost(call.error());
     auto ours = [&](uint64_t at) {
-        return at == own_arena_.bad_address().value ? nullptr : reinterpret_cast<const std::byte*>(at);
+        return at == arena.bad_address().value ? nullptr : reinterpret_cast<const std::byte*>(at);
     };
     static constexpr std::byte kMayBeShorter{1};
     bool to_stream = is_overtaken && sink_of_long_write(t, head.nr, head.args, body.size()) == Sink::stream;

@@ -8,6 +8,7 @@
 #include "protocol/base/masks.h"
 #include "loader/os/local_files.h"
 #include "protocol/metadata/container_paths.h"
+#include "protocol/syscalls/heap_arena.h"
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/files/cache/metadata_server.h"
 #include "supervisor/files/mappings/deputy_mappings.h"
@@ -109,8 +110,8 @@ bool SyscallServer::note_action(Thread& t, const CallHead& head, View body) {
         t.process->used_up |= bit(signal);
         return true;
     }
-    own_arena_.reset();
-    auto call = decode_call(body, own_arena_);
+    HeapArena arena;
+    auto call = decode_call(body, arena);
     ToldCall::Memory action{};
     static_assert(sizeof(SignalAction) <= sizeof action);
     if (!call || call->in_bytes != sizeof(SignalAction)) return false;

@@ -143,7 +143,6 @@ private:
 
     HomeTid told_by_;  // This thread's one-way calls wait to run with its next call.
     Bytes scratch_;
-    OwnArena own_arena_;
 };
 
 ReplyHead head_of(DeputyThread&, const ActiveCall&);

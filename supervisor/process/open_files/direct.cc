@@ -42,23 +42,6 @@ bool may_run_calls_directly() {
     return getrlimit(RLIMIT_FSIZE, &file_size) == 0 && file_size.rlim_cur == RLIM_INFINITY;
 }
 
-void OwnArena::reset() {
-    used_ = 0;
-    unusual = false;
-    more_.clear();
-}
-
-Arena::Piece OwnArena::allocate(size_t bytes, size_t alignment) {
-    size_t at = (used_ + alignment - 1) / alignment * alignment;
-    if (kept_ && at + bytes <= kKept) {
-        used_ = at + bytes;
-        return {kept_.data() + at, DeputyAddr(reinterpret_cast<uint64_t>(kept_.data() + at))};
-    }
-    auto* more = more_.emplace_back(UniqueMapping::anonymous(bytes)).data();
-    unusual |= !more;
-    return {more, DeputyAddr(reinterpret_cast<uint64_t>(more))};
-}
-
 bool has_our_rights(HomePid pid) {
     static const auto ours = rights_of(HomePid(getpid()));
     return rights_of(pid) == ours;
