@@ -1,6 +1,6 @@
 // The messages in a `mapping` frame (docs/internals/shared-memory.md). A body is any number of them.
 #pragma once
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx::mapping {
 
@@ -11,14 +11,12 @@ constexpr uint64_t kChunkBytes = 256 << 10;
 // Asks for the next content of a large shared file.
 struct Fill {
     uint64_t handle = 0, offset = 0;
-    OMX_FIELDS(handle, offset)
 };
 
 // What guests have stored. Only the bytes whose bit is set in `mask` count.
 struct Stores {
     uint64_t handle = 0, offset = 0;
     View mask, data;
-    OMX_FIELDS(handle, offset, mask, data)
 
     [[nodiscard]] bool fits(uint64_t file_bytes) const {
         return offset <= file_bytes && data.size() <= file_bytes - offset && mask.size() == (data.size() + 7) / 8;
@@ -38,7 +36,6 @@ struct Stores {
 // The thread is to leave its wait on remote memory, because its process is about to move.
 struct EndWait {
     int32_t tid = 0;
-    OMX_FIELDS(tid)
 };
 
 using FromNode = std::variant<Fill, Stores, EndWait>;
@@ -49,14 +46,12 @@ using FromNode = std::variant<Fill, Stores, EndWait>;
 struct Filling {
     uint64_t handle = 0, offset = 0, zeroes = 0;
     View data;
-    OMX_FIELDS(handle, offset, zeroes, data)
 };
 
 // The guests that map a read-only copy of this file must come home.
 struct Stale {
     uint64_t device = 0, inode = 0;
     int64_t mtime_ns = 0;
-    OMX_FIELDS(device, inode, mtime_ns)
 };
 
 using FromHome = std::variant<Filling, Stale>;

@@ -1,7 +1,7 @@
 // The messages in a `delegation` frame (docs/internals/delegations.md). A body is any number of them.
 #pragma once
 #include "protocol/base/types.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx::delegation {
 
@@ -27,27 +27,23 @@ struct Want {
     bool is_exclusive = false;  // No other descriptor refers to the open file.
     bool scans = false;         // Unused.
     uint32_t ahead_bytes = 0;
-    OMX_FIELDS(tid, call, writes, streams, reads, directory, is_exclusive, scans, ahead_bytes)
 };
 
 struct Write {
     Id id = 0;
     int64_t offset = kAtFileOffset;
     View data;
-    OMX_FIELDS(id, offset, data)
 };
 
 struct StreamWrite {
     Id id = 0;
     HomeTid tid;
     View data;
-    OMX_FIELDS(id, tid, data)
 };
 
 struct Seek {
     Id id = 0;
     int64_t distance = 0;
-    OMX_FIELDS(id, distance)
 };
 
 // fchmod or fchown with its arguments, or utimensat with its two times.
@@ -55,63 +51,52 @@ struct SetAttributes {
     Id id = 0;
     uint32_t nr = 0;
     std::array<int64_t, 4> values{};
-    OMX_FIELDS(id, nr, values)
 };
 
 struct Fetch {
     Id id = 0;
     int64_t offset = 0;
     uint32_t bytes = 0;
-    OMX_FIELDS(id, offset, bytes)
 };
 
 // A guest waits for home without a forwarded call. This only counts a round trip.
 struct WaitNotice {
     Id id = 0;
-    OMX_FIELDS(id)
 };
 
 // Home sends it back, behind all recalls that are due.
-struct Renewal {
-    OMX_FIELDS()
-};
+struct Renewal {};
 
 struct Return {
     Id id = 0;
-    OMX_FIELDS(id)
 };
 
 // So much has been read or written of an exported file on the node itself.
 struct DirectBytes {
     Id id = 0;
     int64_t bytes = 0;
-    OMX_FIELDS(id, bytes)
 };
 
 struct WantPipe {
     HomeTid tid;
     int32_t fd = 0;
     int64_t asked = 0;  // The node's time, which comes back with the offer.
-    OMX_FIELDS(tid, fd, asked)
 };
 
 // To home, for a reader that waits there. From home, all that the pipe held at a TakePipe.
 struct PipeData {
     Id id = 0;
     View data;
-    OMX_FIELDS(id, data)
 };
 
 struct TakePipe {
     Id id = 0;
-    OMX_FIELDS(id)
 };
 
 struct ReturnPipe {
     Id id = 0;
     bool has_taken = false;  // Home's PipeData had arrived.
     View unread;
-    OMX_FIELDS(id, has_taken, unread)
 };
 
 using FromNode = std::variant<Want, Write, StreamWrite, Seek, SetAttributes, Fetch, WaitNotice, Renewal, Return,
@@ -131,7 +116,6 @@ struct Terms {
     uint32_t uid = 0, gid = 0;
     int64_t offset = -1;  // Negative if the offset stays with home.
     int64_t bytes = 0;    // The size of a file, or the credit of a stream.
-    OMX_FIELDS(kind, device, inode, reads, writes, appends, is_read_only, is_guarded, is_owner, uid, gid, offset, bytes)
 };
 
 // Precedes the reply to the call.
@@ -144,39 +128,33 @@ struct Grant {
     Digest digest{};  // Unused.
     int64_t data_offset = 0;
     View data;  // Of an exported file, its handle.
-    OMX_FIELDS(id, tid, call, fd, terms, digest, data_offset, data)
 };
 
 struct Data {
     Id id = 0;
     int64_t offset = 0;
     View data;
-    OMX_FIELDS(id, offset, data)
 };
 
 // Only a home of release 0.4.0 sends this. The node ignores it.
 struct Written {
     uint64_t bytes = 0;
-    OMX_FIELDS(bytes)
 };
 
 struct Credit {
     Id id = 0;
     uint64_t written = 0;  // Since the grant.
     uint32_t room = 0;
-    OMX_FIELDS(id, written, room)
 };
 
 struct Recall {
     Id id = 0;
-    OMX_FIELDS(id)
 };
 
 struct PipeEnd {
     HomePid pid;
     int32_t fd = 0;
     bool writes = false;
-    OMX_FIELDS(pid, fd, writes)
 };
 
 struct PipeOffer {
@@ -184,12 +162,10 @@ struct PipeOffer {
     int64_t asked = 0;
     uint32_t capacity = 0;
     std::vector<PipeEnd> ends;
-    OMX_FIELDS(id, asked, capacity, ends)
 };
 
 struct RecallPipe {
     Id id = 0;
-    OMX_FIELDS(id)
 };
 
 using FromHome = std::variant<Grant, Data, Written, Credit, Recall, Renewal, PipeOffer, PipeData, RecallPipe>;

@@ -5,8 +5,8 @@
 
 #include <ratio>
 
-#include "protocol/cluster/codec.h"
 #include "protocol/metadata/names.h"
+#include "protocol/wire/codec.h"
 #include "protocol/wire/frames.h"
 
 namespace omx::cache {
@@ -25,7 +25,6 @@ struct Opened {
     FileTraits traits;
     PinId pin = 0;  // If it is 0, the facts and the content are a snapshot.
     View content;   // The beginning of a file, or all entries of a directory.
-    OMX_FIELDS(facts, flags, is_plain, closes_safely, traits, pin, content)
 };
 
 // ---- from home ----
@@ -34,7 +33,6 @@ struct FileContent {
     uint64_t file = 0;     // As in the FetchContent.
     int64_t ctime_ns = 0;  // Of the file after it was read. It is 0 if that failed.
     View data;
-    OMX_FIELDS(file, ctime_ns, data)
 };
 
 // The path of a directory that the thread's call starts from. It also says that the process may use the cache.
@@ -43,14 +41,12 @@ struct Location {
     int32_t fd = -1;     // Negative for the working directory.
     uint64_t moves = 0;  // The path holds while NamesFrame::moves has this value.
     View path;
-    OMX_FIELDS(tid, fd, moves, path)
 };
 
 struct InheritedDescriptor {
     int32_t fd = 0;
     bool closes_safely = false;
     struct stat facts{};  // Those of a pipe. Of anything else there is only the type.
-    OMX_FIELDS(fd, closes_safely, facts)
 };
 
 // Precedes the image of a new program.
@@ -63,7 +59,6 @@ struct ProgramState {
     int32_t descriptor_limit = 0;  // The list has all descriptors below this number.
     std::vector<InheritedDescriptor> descriptors;
     std::array<std::byte, 161> reserved{};  // Like the flag, it is sent as zeroes and ignored.
-    OMX_FIELDS(pid, may_tell, uses_names, reserved_flag, moves, directory, descriptor_limit, descriptors, reserved)
 };
 
 inline bool is_dev_null(const struct stat& facts) { return S_ISCHR(facts.st_mode) && facts.st_rdev == makedev(1, 3); }
@@ -77,7 +72,6 @@ struct FileReference {
     PinId pin = 0;
     HomeTid tid;
     int32_t fd = -1;
-    OMX_FIELDS(pin, tid, fd)
 };
 
 struct FetchContent {
@@ -85,32 +79,27 @@ struct FetchContent {
     FileReference source;
     uint32_t bytes = 0;       // From its beginning.
     bool is_awaited = false;  // By a guest, which makes it a round trip.
-    OMX_FIELDS(file, source, bytes, is_awaited)
 };
 
 // A guest has read a file whose access time changes by that.
 struct NoteRead {
     PinId pin = 0;
-    OMX_FIELDS(pin)
 };
 
 struct NoteMapped {
     FileReference source;
     struct stat facts{};  // Those that the mapped content belongs to.
-    OMX_FIELDS(source, facts)
 };
 
 // The node will not name any of the first so many retired pins again.
 struct Release {
     uint64_t retired = 0;
-    OMX_FIELDS(retired)
 };
 
 // With Feature::open_notes: a guest has opened and closed a file, and its deputy is spared both calls.
 struct NoteOpened {
     HomeTid tid;
     PinId pin = 0;
-    OMX_FIELDS(tid, pin)
 };
 
 using FromNode = std::variant<FetchContent, NoteRead, NoteMapped, Release, NoteOpened>;

@@ -16,13 +16,11 @@ constexpr SessionToken kPieceCacheSession{};  // A peer link names the cache by 
 struct PieceSource {
     std::string address;
     PeerTicket ticket;
-    OMX_FIELDS(address, ticket)
 };
 
 // From the cache through the worker to home. The ticket stands for one user's pieces, and no other node learns it.
 struct SourceOffer {
     PeerTicket ticket;
-    OMX_FIELDS(ticket)
 };
 // What home derives from that for each other node. The two ids differ by the node's number.
 PeerTicket ticket_for_node(const PeerTicket& offered, uint8_t node);
@@ -31,21 +29,18 @@ PeerTicket ticket_for_node(const PeerTicket& offered, uint8_t node);
 struct GuardedContent {
     uint64_t delegation = 0;
     ContentId content;
-    OMX_FIELDS(delegation, content)
 };
 
 // A worker asks its node's cache.
 struct FindPiece {
     uint64_t request = 0;
     PieceId piece;
-    OMX_FIELDS(request, piece)
 };
 
 // A worker must now ask home and pass the answer on, because others may wait for it.
 struct PieceMiss {
     uint64_t request = 0;
     bool takes_referral = false;
-    OMX_FIELDS(request, takes_referral)
 };
 
 // A worker asks home.
@@ -54,7 +49,6 @@ struct GetPiece {
     HomeFile file;
     PieceId piece;
     bool takes_referral = false;
-    OMX_FIELDS(request, file, piece, takes_referral)
 };
 
 struct PieceData {
@@ -62,7 +56,6 @@ struct PieceData {
     int32_t error = 0;
     bool is_current = true;  // The file still had its key after the read. Only such data is cached.
     View data;
-    OMX_FIELDS(request, error, is_current, data)
 };
 
 // Home's other answer: these nodes have asked for the piece before.
@@ -71,7 +64,6 @@ struct Referral {
     PieceDigest digest{};
     uint64_t time = 0;  // Home's. A referral waits only for earlier ones, so that nodes cannot wait in a circle.
     std::vector<PieceSource> sources;
-    OMX_FIELDS(request, digest, time, sources)
 };
 
 // A cache asks another node's, with the digest and the time of its referral.
@@ -80,7 +72,6 @@ struct PullPiece {
     PieceId piece;
     PieceDigest digest{};
     uint64_t time = 0;
-    OMX_FIELDS(request, piece, digest, time)
 };
 
 using ToHome = std::variant<GetPiece, SourceOffer>;

@@ -1,6 +1,6 @@
 // The unit in which big files are cached on a node and passed between nodes (docs/internals/piece-cache.md).
 #pragma once
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 #include "protocol/wire/frames.h"
 
 namespace omx::pieces {
@@ -12,7 +12,6 @@ constexpr size_t kMaxRequests = 512;  // That one connection may have open.
 struct ContentId {
     uint64_t device = 0, inode = 0, bytes = 0;
     int64_t mtime_ns = 0, ctime_ns = 0;
-    OMX_FIELDS(device, inode, bytes, mtime_ns, ctime_ns)
     auto operator<=>(const ContentId&) const = default;
 
     static ContentId of(const FileKey& key) { return {key.device, key.inode, key.bytes, key.mtime_ns, key.ctime_ns}; }
@@ -21,7 +20,6 @@ struct ContentId {
 struct PieceId {
     ContentId content;
     uint64_t offset = 0;
-    OMX_FIELDS(content, offset)
     auto operator<=>(const PieceId&) const = default;
 
     [[nodiscard]] bool is_valid() const {
@@ -34,7 +32,6 @@ struct PieceId {
 struct HomeFile {
     bool is_delegated = false;
     uint64_t id = 0;  // Of the delegation, or the handle of a mapped file.
-    OMX_FIELDS(is_delegated, id)
     auto operator<=>(const HomeFile&) const = default;
 };
 

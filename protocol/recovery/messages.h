@@ -118,18 +118,9 @@ struct ProtectionStatus {
     uint64_t age_ms = 0, stored_bytes = 0;
     uint32_t recoveries = 0;
     std::string exposed_by;
+    [[nodiscard]] bool is_sound() const { return mode <= RecoverMode::repeat && state <= State::recovering; }
 };
 
-struct StatusFrame {
-    ProtectionStatus status;
-    static std::optional<ProtectionStatus> decode(View body) {
-        ProtectionStatus status;
-        Reader in(body);
-        codec::get(in, status);
-        bool is_sound =
-            in.ok() && status.mode <= RecoverMode::repeat && status.state <= ProtectionStatus::State::recovering;
-        return is_sound ? std::optional(status) : std::nullopt;
-    }
-};
+using StatusFrame = ProtectionStatus;
 
 }  // namespace omx::checkpoint

@@ -16,7 +16,6 @@ constexpr int kSpeaksNoTls = EPROTONOSUPPORT;
 struct JoinRequest {
     Secret token{};
     std::string name;
-    OMX_FIELDS(token, name)
 };
 
 Status send_line(TlsChannel&, std::string_view);

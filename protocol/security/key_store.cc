@@ -20,14 +20,12 @@ struct StoredIdentity {
     Secret secret{};
     PublicKey cluster{};
     Admission admission;
-    OMX_FIELDS(secret, cluster, admission)
 };
 
 struct StoredToken {
     Secret digest{};
     int64_t expires_s = 0;
     MemberRole role = MemberRole::submit;
-    OMX_FIELDS(digest, expires_s, role)
 
     static constexpr const char* kFile = "tokens";
     [[nodiscard]] Invitation invitation() const { return {role}; }
@@ -45,7 +43,6 @@ struct StoredNamedToken : StoredToken {
 struct StoredLogin {
     PublicKey member{};
     std::string place;
-    OMX_FIELDS(member, place)
 };
 
 std::string_view without_ssh_scheme(std::string_view place) {

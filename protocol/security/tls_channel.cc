@@ -24,7 +24,7 @@ std::optional<std::string> refusal_in(View bytes) {
     Reader in(bytes);
     auto header = in.get<FrameHeader>();
     if (header.type != static_cast<uint16_t>(FrameType::refuse) || header.length != in.left()) return std::nullopt;
-    auto refusal = Refuse::decode(in.raw(in.left()));
+    auto refusal = decode<Refuse>(in.raw(in.left()));
     return refusal ? std::optional(printable(refusal->reason)) : std::nullopt;
 }
 

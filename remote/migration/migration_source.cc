@@ -410,7 +410,7 @@ Status MigrationSource::send_home(Process& p) {
     p.homing->own = std::move(capture->own);
     p.homing->regions = image.regions;
     p.homing->files = image.files;
-    Bytes body = encode_frame(image);
+    Bytes body = to_bytes(image);
     if (body.size() > kMaxFrameBytes / 2) return fail("its memory has too many pieces");
     timekeeper_.tell_use(p);
     link_.send(FrameType::homecoming, 0, HomecomingFrame{p.pid, p.homing->monotonic, std::move(in_place), View(body)});

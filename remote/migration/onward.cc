@@ -71,7 +71,7 @@ void MigrationDestination::open_route(PeerLinks& peers, const route::Accept& ord
 // The other node may send nothing but the pages of this guest.
 void MigrationDestination::on_peer_frame(Process& p, const Frame& frame) {
     if (frame.type == FrameType::ping) return p.route.link()->send(FrameType::pong, 0, View());
-    auto pages = PagesFrame::decode(frame.body);
+    auto pages = decode<PagesFrame>(frame.body);
     if (!pages || pages->pid != p.pid) return on_route_end(p);
     if (frame.type == FrameType::pages_ahead) return on_pages_ahead(*pages);
     if (frame.type != FrameType::pages) return on_route_end(p);

@@ -59,6 +59,14 @@ def case_node_that_asks_for_too_much(ctx):
     ctx.expect(status == 125 and b"more than 1000000 bytes of answers" in err, f"a flood: {status}, {out!r} {err!r}")
 
 
+def case_a_malformed_exit_ends_the_link_and_is_no_success(ctx):
+    fake, process = fake_job(ctx, ["sleep", "9"])
+    fake.link.send(GONE, struct.pack("<ii", fake.pid, 0))
+    status, out, err = ctx.end(process)
+    fake.close()
+    ctx.expect(status != 0 and b"malformed GoneFrame" in err, f"{status}, {out!r} {err!r}")
+
+
 # Connects in ways in which no supervisor does; run as the node's user, whom alone it listens to.
 STRANGERS = """
 import socket, struct, sys, time
@@ -78,8 +86,8 @@ def frame(kind, body, seen=0):
     return struct.pack("<IHHQ", len(body), kind, seen, 0) + body
 version = int(sys.argv[2])
 join = struct.pack("<I", version) + b"T" * 16 + struct.pack("<Q", 1)
-said = {"wrong token": frame(62, join), "wrong version": frame(62, b"!" * 28), "short join": frame(62, join[:-1]),
-        "long join": frame(62, join + b"x"), "call": frame(10, b""), "a count": frame(1, b"", 1), "HTTP": b"GET / HTTP/1.1\\r\\n" * 2,
+said = {"wrong token": frame(52, join), "wrong version": frame(52, b"!" * 28), "short join": frame(52, join[:-1]),
+        "long join": frame(52, join + b"x"), "call": frame(10, b""), "a count": frame(1, b"", 1), "HTTP": b"GET / HTTP/1.1\\r\\n" * 2,
         "zeroes": bytes(1000)}
 for what, data in said.items():
     if not is_closed(data):

@@ -26,7 +26,7 @@ Bytes frame(FrameType type, const Bytes& body, uint16_t seen = 0) {
     w.raw(body.data(), body.size());
     return out;
 }
-Bytes rejoin_frame() { return frame(FrameType::rejoin, encode_frame(JoinHello{.token = {7}, .number = 99})); }
+Bytes rejoin_frame() { return frame(FrameType::rejoin, to_bytes(JoinHello{.token = {7}, .number = 99})); }
 void write(const UniqueFd& fd, View bytes) {
     REQUIRE(::send(fd.get(), bytes.data(), bytes.size(), MSG_NOSIGNAL) == static_cast<ssize_t>(bytes.size()));
 }
@@ -60,7 +60,7 @@ TEST_CASE("newcomers: the first frame is seen without being read") {
         CHECK(peek_first_frame(p.a.get()) == first);
         return first;
     };
-    auto rejoin = rejoin_frame(), hello = frame(FrameType::hello, encode_frame(Hello{}));
+    auto rejoin = rejoin_frame(), hello = frame(FrameType::hello, to_bytes(Hello{}));
     CHECK(seen({}) == FirstFrame::nothing);
     CHECK(seen(hello) == FirstFrame::hello);
     CHECK(seen(rejoin) == FirstFrame::rejoin);
@@ -69,7 +69,7 @@ TEST_CASE("newcomers: the first frame is seen without being read") {
     CHECK(seen(frame(FrameType::hello, Bytes(kMaxHelloBytes))) == FirstFrame::hello);
     CHECK(seen(frame(FrameType::hello, Bytes(kMaxHelloBytes + 1))) == FirstFrame::long_hello);
     CHECK(seen({hello.begin(), hello.begin() + 15}) == FirstFrame::part);
-    CHECK(seen(frame(FrameType::join_peer, encode_frame(JoinHello{}))) == FirstFrame::join_peer);
+    CHECK(seen(frame(FrameType::join_peer, to_bytes(JoinHello{}))) == FirstFrame::join_peer);
     CHECK(seen(frame(FrameType::call, {})) == FirstFrame::nonsense);
     CHECK(seen(frame(FrameType::rejoin, Bytes(27))) == FirstFrame::nonsense);
     CHECK(seen(frame(FrameType::hello, {}, 1)) == FirstFrame::nonsense);
@@ -94,7 +94,7 @@ TEST_CASE("newcomers: a rejoin's beginning is read exactly, hello stays unread")
 
     Door door;
     Pair q;
-    write(q.b, frame(FrameType::hello, encode_frame(Hello{})));
+    write(q.b, frame(FrameType::hello, to_bytes(Hello{})));
     door.newcomers.add(std::move(q.a));      // at once, without a turn of the loop
     REQUIRE(door.let_in.size() == 1);
     CHECK(door.let_in[0].second == FirstFrame::hello);

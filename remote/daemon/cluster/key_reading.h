@@ -8,7 +8,6 @@ struct KeyReading {
     std::vector<Revocation> revocations;
     std::vector<std::string> addresses;
     std::string revocations_error, addresses_error;  // Empty if the file could be read.
-    OMX_FIELDS(revocations, addresses, revocations_error, addresses_error)
 
     static KeyReading of(const KeyStore& store) {
         KeyReading reading;

@@ -11,7 +11,6 @@ namespace {
 struct MetMember {
     Admission admission;
     std::string address;
-    OMX_FIELDS(admission, address)
 };
 using KeyAddition = std::variant<MetMember, std::vector<Revocation>>;
 
@@ -23,7 +22,8 @@ Status store_addition(const KeyStore& store, const KeyAddition& addition) {
 }
 
 void log_unstored(const Result<Bytes>& answer) {
-    auto error = answer ? from_bytes<std::string>(*answer).value_or("") : answer.error().what;
+    auto error = answer ? from_bytes<std::string>(*answer).value_or("the keys' writer has sent a malformed answer")
+                        : answer.error().what;
     if (!error.empty()) node_log(error);
 }
 

@@ -26,13 +26,11 @@ constexpr size_t kMaxWaitingApplicants = 128;
 struct Applicant {
     PublicKey key{};
     JoinRequest request;
-    OMX_FIELDS(key, request)
 };
 
 struct JoinOutcome {
     std::string error;  // Empty if the machine is admitted.
     Admission admission;
-    OMX_FIELDS(error, admission)
 };
 
 JoinOutcome admit_applicant(const KeyStore& store, const Applicant& applicant) {

@@ -18,7 +18,6 @@ struct JobOwner {
     PublicKey member{};
     uint32_t uid = kMemberItself;
     std::string name;  // The member's.
-    OMX_FIELDS(member, uid, name)
 
     bool operator==(const JobOwner&) const = default;
 };
@@ -29,7 +28,6 @@ struct GateGreeting {
     std::string error;  // Empty if it could read the keys.
     PublicKey cluster{};
     GossipCredential credential;
-    OMX_FIELDS(error, cluster, credential)
 };
 
 // Takes connections from `daemon` until that is closed, and returns the exit status. If the key files are served, the

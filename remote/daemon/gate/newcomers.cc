@@ -50,14 +50,14 @@ Hello peek_hello(int socket) {
     struct { FrameHeader header; std::array<std::byte, kMaxHelloBytes> body; } frame{};
     auto bytes = recv(socket, &frame, sizeof frame, MSG_PEEK | MSG_DONTWAIT);
     if (bytes < static_cast<ssize_t>(sizeof frame.header + frame.header.length)) return {};
-    return Hello::decode(View(frame.body).first(frame.header.length)).value_or(Hello());
+    return decode<Hello>(View(frame.body).first(frame.header.length)).value_or(Hello());
 }
 
 Result<JoinHello> read_join_hello(int socket) {
     std::array<std::byte, kJoinFrameBytes> bytes;
     if (recv(socket, bytes.data(), bytes.size(), MSG_DONTWAIT) != static_cast<ssize_t>(bytes.size()))
         return fail_errno("reading how a connection begins");
-    return JoinHello::decode(View(bytes).subspan(sizeof(FrameHeader)));
+    return decode<JoinHello>(View(bytes).subspan(sizeof(FrameHeader)));
 }
 
 void Newcomers::add(UniqueFd socket) {

@@ -89,7 +89,7 @@ Result<Hello> read_hello(Link& link) {
     auto frame = link.receive_wait(kHandshakeMs);
     if (!frame) return std::unexpected(frame.error());
     if (frame->type != FrameType::hello) return fail(fmt::format("home began with a {} frame", name(frame->type)));
-    return Hello::decode(frame->body);
+    return decode<Hello>(frame->body);
 }
 
 // Why a guest of that home can't run here; nothing: it can.

@@ -11,7 +11,6 @@ struct CacheRequest {
     enum class Operation : uint8_t { find, store, connect_to_pieces };
     Operation operation = Operation::find;
     pieces::ContentId content;
-    OMX_FIELDS(operation, content)
 };
 
 class CacheClient {

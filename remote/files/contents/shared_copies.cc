@@ -74,9 +74,7 @@ Status SharedCopies::begin_large(File& f) {
 }
 
 void SharedCopies::ask_for_content(const File& f) {
-    Bytes body;
-    codec::append<mapping::FromNode>(body, mapping::Fill{f.key.handle, f.filled});
-    link_.send(FrameType::mapping, 0, View(body));
+    link_.send(FrameType::mapping, 0, to_bytes(mapping::FromNode(mapping::Fill{f.key.handle, f.filled})));
 }
 
 bool SharedCopies::on_content(const mapping::Filling& content) {

@@ -9,7 +9,6 @@ namespace omx {
 // From the daemon, with the connection's socket and, if that is encrypted, a pipe that holds its LinkKey.
 struct FileClient {
     std::string host, uid, user;
-    OMX_FIELDS(host, uid, user)
 };
 
 // Ends the process when `daemon` is closed. A worker sends a handle and a socket for the answer over `workers`.

@@ -28,9 +28,9 @@ void GuestMappings::finish_mmap(Thread& t, const GuestCall& call, const Reply& r
         return install_and_proceed(t.tid, call, std::make_shared<const UniqueFd>(std::move(*zeroes)));
     }
     Reader r(reply.attachment);
-    auto key = FileKey::read(r);
+    auto key = codec::take<FileKey>(r);
     if (r.ok() && r.left()) {
-        auto grant = SharedGrant::read(r);
+        auto grant = codec::take<SharedGrant>(r);
         if (r.finished() && key.device == 0)
             return install_and_proceed(t.tid, call, shared_memory(call.args[1], grant.writable));
         if (r.finished()) return map_shared(t, call, key, grant);

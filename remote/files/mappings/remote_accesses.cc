@@ -72,9 +72,7 @@ bool has_pending_remote_fault(GuestThread& t) {
 
 void end_remote_wait(const GuestThread& t, Link& link) {
     if (t.call.current().nr != SYS_futex || !Access::of(t.call.current().args).value_or(Access()).may_wait()) return;
-    Bytes body;
-    codec::append<mapping::FromNode>(body, mapping::EndWait{t.tid.value});
-    link.send(FrameType::mapping, 0, View(body));
+    link.send(FrameType::mapping, 0, to_bytes(mapping::FromNode(mapping::EndWait{t.tid.value})));
 }
 
 void RemoteAccesses::give_up(GuestThread& t, std::string_view why) {

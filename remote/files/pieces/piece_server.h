@@ -1,6 +1,6 @@
 // The process that holds a node's piece cache. It connects the PieceCache to workers and to other nodes.
 #pragma once
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 #include "protocol/wire/version.h"
 
 namespace omx {
@@ -9,7 +9,6 @@ namespace omx {
 struct PieceClient {
     std::string owner;
     bool has_keys = false;  // Its link to home is encrypted, and so may carry a ticket.
-    OMX_FIELDS(owner, has_keys)
 };
 
 struct PieceServerSetup {

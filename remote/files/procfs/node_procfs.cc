@@ -69,9 +69,9 @@ bool NodeProcfs::waits_for_content(uint64_t id, const ProcAsk& ask, Process& p) 
     p.memory.read(GuestAddr(ask.offset), room);
     auto missing = p.memory.take_missing();
     if (!missing) return false;
-    auto again = std::make_shared<Bytes>(encode_frame(ask));
+    auto again = std::make_shared<Bytes>(to_bytes(ask));
     missing->file->want(missing->from, missing->end, [this, id, again](Status got) {
-        auto kept = ProcAsk::decode(View(*again));
+        auto kept = decode<ProcAsk>(View(*again));
         if (got && kept) return on_proc_ask(id, *kept);
         link_.send(FrameType::proc_told, id, ProcTold{.error = EIO, .written = 0, .data = {}});
     });

@@ -50,7 +50,7 @@ void FastPath::on_stop(Thread& t) {
 
 // Home asks whether its signals have arrived.
 void FastPath::on_ping(const Frame& f) {
-    auto about = KillFrame::decode(f.body);
+    auto about = decode<KillFrame>(f.body);
     auto p = about ? guests_.process(about->pid) : nullptr;
     if (!p || p->killed || !is_about_to_stop(*p)) return link_.send(FrameType::pong, f.id, f.body);
     p->pongs.emplace_back(f.body.begin(), f.body.end());

@@ -40,8 +40,7 @@ Result<UniqueFd> reach(const DialRequest& request) {
 }  // namespace
 
 Status send_dial_request(int side_door, const DialRequest& request) {
-    Bytes body;
-    codec::append(body, request);
+    auto body = to_bytes(request);
     if (send(side_door, body.data(), body.size(), MSG_NOSIGNAL | MSG_DONTWAIT) < 0)
         return fail_errno("can't ask the daemon for a connection");
     return {};
@@ -51,11 +50,7 @@ Result<DialRequest> take_dial_request(int side_door) {
     std::array<std::byte, 2 * codec::kMaxTextBytes> body{};
     auto size = recv(side_door, body.data(), body.size(), MSG_DONTWAIT);
     if (size <= 0) return fail("the worker has ended");
-    Reader in(View(body).first(static_cast<size_t>(size)));
-    DialRequest request;
-    codec::get(in, request);
-    if (!in.ok() || in.left() > 0) return fail("the worker's request is malformed");
-    return request;
+    return decode<DialRequest>(View(body).first(static_cast<size_t>(size)));
 }
 
 Status dial(const DialRequest& request, int side_door) {

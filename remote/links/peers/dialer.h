@@ -7,7 +7,6 @@ namespace omx {
 struct DialRequest {
     uint64_t ticket = 0;
     PeerAddress peer;
-    OMX_FIELDS(ticket, peer)
 };
 
 Status send_dial_request(int side_door, const DialRequest&);

@@ -12,7 +12,7 @@
 #include "loader/procfs/maps.h"
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 
@@ -45,7 +45,6 @@ private:
 
         static State of(const struct stat&);
         bool operator==(const State&) const = default;
-        OMX_FIELDS(id, bytes, mtime_ns, ctime_ns)
     };
     struct Input {
         std::string path;

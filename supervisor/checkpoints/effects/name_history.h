@@ -4,7 +4,7 @@
 #include <set>
 #include <string>
 
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 

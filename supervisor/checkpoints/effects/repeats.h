@@ -5,7 +5,7 @@
 #include <string>
 
 #include "protocol/base/unique_fd.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 

@@ -6,7 +6,7 @@
 
 #include "loader/pages/page_digests.h"
 #include "protocol/base/unique_fd.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 

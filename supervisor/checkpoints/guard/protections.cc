@@ -241,7 +241,7 @@ void Protections::save(Process& p, Parcel& parcel) {
     if (!has_epoch) return;
     const auto& epoch = present(guest->epoch);
     const auto& from = epoch.checkpoint;
-    parcel.put(encode_frame(from.image), from.files, from.cpu_time, from.monotonic, from.taken_at, from.has_pages,
+    parcel.put(to_bytes(from.image), from.files, from.cpu_time, from.monotonic, from.taken_at, from.has_pages,
                from.calls, from.actions, from.waits, epoch.signals);
     epoch.undo.save(parcel);
 }

@@ -4,8 +4,8 @@
 
 #include "protocol/base/result.h"
 #include "protocol/base/types.h"
-#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/table.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 

@@ -4,7 +4,7 @@
 #include <map>
 
 #include "loader/image/image.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 #include "supervisor/process/state/active_call.h"
 
 namespace omx {
@@ -38,7 +38,6 @@ private:
         uint32_t nr = 0;
         CallArgs args{};
         std::optional<KeptReply> reply;
-        OMX_FIELDS(state, nr, args, reply)
     };
     std::map<HomeTid, Call> calls_;
     bool has_met_signal_ = false;

@@ -4,7 +4,7 @@
 #pragma once
 #include "loader/procfs/maps.h"
 #include "protocol/base/result.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 #include "supervisor/checkpoints/effects/repeats.h"
 #include "supervisor/checkpoints/undo/file_sharers.h"
 #include "supervisor/checkpoints/undo/private_files.h"

@@ -3,8 +3,8 @@
 #pragma once
 #include <map>
 
-#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/marshal.h"
+#include "protocol/wire/codec.h"
 #include "supervisor/process/open_files/file_holders.h"
 
 namespace omx {
@@ -47,7 +47,6 @@ private:
     struct Record {
         State state = State::unknown;
         std::vector<Sleeper> sleepers;
-        OMX_FIELDS(state, sleepers)
     };
     static Record search(const Question&, HolderScan&);
 

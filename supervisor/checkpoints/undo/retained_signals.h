@@ -7,7 +7,7 @@
 
 #include "loader/image/image.h"
 #include "protocol/base/masks.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 

@@ -1,8 +1,8 @@
 // What a guest has done at home since its checkpoint, as far as that can be taken back: descriptors that it has opened
 // or closed, and changes to regular files. Each call is put to admit() before it runs, and to complete() afterwards.
 #pragma once
-#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/marshal.h"
+#include "protocol/wire/codec.h"
 #include "supervisor/checkpoints/effects/call_classes.h"
 #include "supervisor/checkpoints/effects/file_calls.h"
 #include "supervisor/checkpoints/effects/input_files.h"
@@ -27,7 +27,6 @@ public:
     struct Original {
         UniqueFd file;  // Invalid if the descriptor was not open.
         bool closes_on_exec = false;
-        OMX_FIELDS(file, closes_on_exec)
     };
 
     // False if the call has an effect that cannot be taken back. The caller has judged the path of an open.

@@ -25,13 +25,11 @@ struct Invite {
     PublicKey inviter{};
     std::string machine;
     bool needs_sandbox = false;
-    OMX_FIELDS(inviter, machine, needs_sandbox)
 };
 struct Application {
     PublicKey new_key{};
     std::string name;
     std::vector<Admission> present;  // Its admission, if it has one.
-    OMX_FIELDS(new_key, name, present)
 };
 struct Welcome {
     PublicKey cluster{};
@@ -39,11 +37,9 @@ struct Welcome {
     std::vector<Revocation> revocations;
     uint16_t port = 0;
     AddOptions::Restart restart = AddOptions::Restart::never;
-    OMX_FIELDS(cluster, admission, revocations, port, restart)
 };
 struct Settled {
     std::string address, runs;
-    OMX_FIELDS(address, runs)
 };
 
 // The addresses of the ssh client and of this machine, as sshd has seen them. Both are empty if it has seen none.

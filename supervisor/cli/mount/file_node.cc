@@ -22,16 +22,14 @@ constexpr size_t kMaxIdleConnections = 8;
 // `is_alive` is asked whenever the node has been silent for a while, since an fsync may take any time.
 Result<FileResponse> send_and_receive(Link& link, const FileRequest& request, const std::function<bool()>& is_alive) {
     thread_local Bytes body;
-    Bytes sent;
-    codec::append(sent, request);
-    link.send(FrameType::files, 0, View(sent));
+    link.send(FrameType::files, 0, to_bytes(request));
     for (auto before = link.queued_bytes(); !link.flush(kPatienceMs); before = link.queued_bytes())
         if (link.queued_bytes() == before) return fail("it takes no data");
     for (pollfd readable{link.fd(), POLLIN, 0};;) {
         auto received = link.receive();
         if (!received) return std::unexpected(received.error());
         if (const auto& frame = *received) {
-            if (frame->type == FrameType::refuse) return fail(Refuse::decode(frame->body).value_or(Refuse()).reason);
+            if (frame->type == FrameType::refuse) return fail(decode<Refuse>(frame->body).value_or(Refuse()).reason);
             body.assign(frame->body.begin(), frame->body.end());
             auto response = decode<FileResponse>(body);
             if (!response || response->error < 0 || response->error > kMaxErrno)

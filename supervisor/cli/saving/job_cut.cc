@@ -82,7 +82,9 @@ Status JobCut::await_answer(pid_t supervisor, Link& link) {
         auto frame = link.receive_wait(100);
         if (!frame && frame.error().code == ETIMEDOUT) continue;
         if (!frame) return links_[supervisor].reset(), Status();
-        if (auto report = frame->type == FrameType::library ? from_bytes<FreezeReport>(frame->body) : std::nullopt) {
+        if (frame->type == FrameType::library) {
+            auto report = decode<FreezeReport>(frame->body);
+            if (!report) return std::unexpected(report.error());
             held_.insert(report->processes.begin(), report->processes.end());
             for (auto& each : report->dumps) dumps_[each.process.home_pid] = std::move(each);
             if (report->command == job_.pid) streams_ = report->streams;
@@ -92,8 +94,9 @@ Status JobCut::await_answer(pid_t supervisor, Link& link) {
                 options_ = report->options, own_file_ = report->own_file.text();
             deadline = monotonic_seconds() + kFreezePatienceS;
         }
-        auto said = frame->type == FrameType::moved ? MovedFrame::decode(frame->body) : fail("");
-        if (!said) continue;
+        if (frame->type != FrameType::moved) continue;
+        auto said = decode<MovedFrame>(frame->body);
+        if (!said) return std::unexpected(said.error());
         if (said->step == MovedFrame::Step::failed)
             return std::unexpected(Error{said->text, said->text == kSavedByAnother ? EBUSY : 0});
         if (said->step == MovedFrame::Step::done)

@@ -94,7 +94,7 @@ bool drop_ending_signals(SavedJob& job) {
     bool has_dropped = false;
     for (auto& process : job.processes)
         if (auto image = Image::decode(process.image); image && std::erase_if(image->pending, is_from_outside))
-            process.image = encode_frame(*image), has_dropped = true;
+            process.image = to_bytes(*image), has_dropped = true;
     return has_dropped;
 }
 

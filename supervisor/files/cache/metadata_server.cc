@@ -80,9 +80,7 @@ ContainerViews::SharedView MetadataServer::examine_view(Process& p, HomeTid tid)
 }
 
 void MetadataServer::send(const cache::FromHome& message) {
-    Bytes body;
-    codec::append(body, message);
-    link_.send(FrameType::cache, 0, View(body), std::holds_alternative<cache::FileContent>(message) ? Link::Priority::bulk : Link::Priority::urgent);
+    link_.send(FrameType::cache, 0, to_bytes(message), std::holds_alternative<cache::FileContent>(message) ? Link::Priority::bulk : Link::Priority::urgent);
 }
 
 // ---- ahead of replies and images ----
@@ -357,7 +355,7 @@ Bytes MetadataServer::news_of_names() {
     if (!news) return {};
     if (std::exchange(moves_told_, news->moves) != news->moves)
         for (auto& [pid, p] : table_.processes()) p->names_from.reset();
-    return encode_frame(*news);
+    return to_bytes(*news);
 }
 
 void MetadataServer::on_looked_up(uint32_t nr, uint64_t number) {

@@ -84,11 +84,12 @@ bool LateWrites::holds_up(const Thread& t, View body) const {
 }
 
 bool LateWrites::defers(const Frame& frame) {
-    if (frame.type != FrameType::gone && frame.type != FrameType::leave && frame.type != FrameType::lost) return false;
+    // A malformed frame is left to the router, which ends the link.
+    auto gone = frame.type == FrameType::gone ? from_bytes<GoneFrame>(frame.body) : std::nullopt;
+    auto leave = frame.type == FrameType::leave ? from_bytes<LeaveFrame>(frame.body) : std::nullopt;
+    if (!gone && !leave && frame.type != FrameType::lost) return false;
     // Its guest goes on, and what it has written is before that checkpoint.
-    if (frame.type == FrameType::leave &&
-        asks_for_checkpoint(LeaveFrame::decode(frame.body).value_or(LeaveFrame()).reason))
-        return false;
+    if (leave && asks_for_checkpoint(leave->reason)) return false;
     auto pid = Reader(frame.body).get<HomePid>();
     auto* p = table_.process(pid);
     deferred_.erase(pid);
@@ -98,7 +99,7 @@ bool LateWrites::defers(const Frame& frame) {
         check_.ring_in(std::chrono::milliseconds(50));
         return true;
     }
-    if (frame.type == FrameType::gone) on_end(*p, GoneFrame::decode(frame.body).value_or(GoneFrame()).wait_status == 0);
+    if (gone) on_end(*p, gone->wait_status == 0);
     return false;
 }
 

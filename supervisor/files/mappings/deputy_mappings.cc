@@ -151,7 +151,7 @@ void DeputyMappings::answer_with_key(Thread& t, UniqueFd file) {
         file_server_.release_file(key->handle);
         return reply(t, {0, kComeHome}, std::as_bytes(std::span(why)));
     }
-    Bytes attachment = encode_frame(*key);
+    Bytes attachment = to_bytes(*key);
     reply(t, {0, 0}, View(attachment));
 }
 

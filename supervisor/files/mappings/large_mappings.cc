@@ -34,9 +34,7 @@ Status LargeMappings::apply(const Fill& fill) {
             content.data = data_;
         }
     }
-    Bytes body;
-    codec::append<mapping::FromHome>(body, content);
-    link_.send(FrameType::mapping, 0, View(body), Link::Priority::bulk);
+    link_.send(FrameType::mapping, 0, to_bytes(mapping::FromHome(content)), Link::Priority::bulk);
     return {};
 }
 

@@ -25,7 +25,7 @@ namespace omx {
 void DeputyMappings::answer_with_zeroes(Thread& t, bool writable) {
     Bytes attachment;
     Writer w(attachment);
-    if (t.call.active()->call.guest[3] & MAP_SHARED) FileKey{}.encode(w), SharedGrant{.writable = writable}.encode(w);
+    if (t.call.active()->call.guest[3] & MAP_SHARED) codec::put(w, FileKey{}, SharedGrant{.writable = writable});
     reply(t, {0, 0}, View(attachment));
 }
 
@@ -42,7 +42,7 @@ void DeputyMappings::share_file(Thread& t, UniqueFd file) {
     auto [key, grant] = shared_.grant(**shared, writable);
     Bytes attachment;
     Writer w(attachment);
-    key.encode(w), grant.encode(w);
+    codec::put(w, key, grant);
     reply(t, {0, 0}, View(attachment));
     SharedFiles::granted(**shared);
     watch_shared();

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "protocol/base/types.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 

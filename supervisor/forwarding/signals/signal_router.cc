@@ -402,7 +402,7 @@ void SignalRouter::answer_senders(const std::vector<HomeTid>& done) {
 
 void SignalRouter::on_signal_arrived(View body) {
     if (body.empty() && session_.silence().on_answer()) return;
-    auto about = KillFrame::decode(body);
+    auto about = decode<KillFrame>(body);
     if (!about) return session_.link_lost(about.error());
     auto p = table_.process(about->pid);
     if (!p || !p->signals_on_their_way) return;

@@ -4,7 +4,7 @@
 #pragma once
 #include <unordered_map>
 
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 #include "supervisor/base/os/raised_limit.h"
 #include "supervisor/process/records/deputies.h"
 #include "supervisor/process/state/missing_descriptors.h"
@@ -40,7 +40,6 @@ private:
         MissingDescriptors missing;
         bool has_failed = false;
         std::string complaint;  // It is printed when the guest may notice the failure.
-        OMX_FIELDS(limit, missing, has_failed, complaint)
     };
     struct Raised {
         std::unique_ptr<RaisedLimit> descriptors, signals;

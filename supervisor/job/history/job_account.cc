@@ -87,10 +87,15 @@ bool JobAccount::answers(uint64_t client, const AskFrame& ask) {
         return control_.send(client, FrameType::library, status), false;
     }
     if (!control_.is_owner(client)) return control_.refuse(client, "only its owner can cancel a job"), true;
+    auto piece = from_hex<RawText>(ask.place);
+    if (request == JobRequest::name_file && !piece) {
+        control_.refuse(client, "the file's name is malformed");
+        return true;
+    }
     if (request != JobRequest::name_file)
         report_.note({request == JobRequest::kill ? JobEvent::Kind::killed : JobEvent::Kind::cancelled});
     else if (last_save_.size() < PATH_MAX)
-        last_save_ += from_hex<RawText>(ask.place).value_or(RawText()).text();
+        last_save_ += piece->text();
     return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done}), true;
 }
 

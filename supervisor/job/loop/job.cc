@@ -1,4 +1,5 @@
 #include "supervisor/job/loop/job.h"
+#include "protocol/transport/dispatch.h"
 #include "loader/dump/held_files.h"
 #include "protocol/base/after_bug.h"
 #include "supervisor/base/slow_io/packed_output.h"
@@ -116,11 +117,8 @@ Status Job::run() {
     return {};
 }
 
-template <class Component, class Message>
-void Job::dispatch(const Frame& f, Component& component, void (Component::*handler)(const Message&)) {
-    auto m = Message::decode(f.body);
-    if (!m) return session_.link_lost(m.error());
-    (component.*handler)(*m);
+void Job::dispatch(const Frame& f, auto& component, auto handler) {
+    if (auto done = decode_and_call(f, component, handler); !done) session_.link_lost(done.error());
 }
 
 void Job::on_frame(const Frame& f) {
@@ -145,15 +143,8 @@ void Job::route(const Frame& f) {
             return dispatch(f, *this, &Job::on_image_done);
         case FrameType::gone:
             return dispatch(f, termination_, &Termination::on_gone);
-        case FrameType::used: {
-            auto m = UsedFrame::decode(f.body);
-            auto p = m ? table_.process(m->pid) : nullptr;
-            if (p) p->used = m->in_all;
-            HomeTid about(m ? m->pid.value : 0);
-            if (auto t = table_.thread(about)) p = t->process;
-            if (p) p->remote_cpu.report(p->pid, about, m->in_all);
-            return m ? void() : session_.link_lost(m.error());
-        }
+        case FrameType::used:
+            return dispatch(f, *this, &Job::on_used);
         case FrameType::lost:
             return dispatch(f, termination_, &Termination::on_lost);
         case FrameType::mask:
@@ -173,9 +164,11 @@ void Job::route(const Frame& f) {
         case FrameType::checkpoint:
             return checkpointer_.on_frame(f.body);
         case FrameType::seen:                                      // the link has seen to it
-        case FrameType::neighboured:                               // its relay has seen it, or is over
-        case FrameType::passed:
             return;
+        case FrameType::neighboured:                               // its relay has seen it, or is over
+            return dispatch(f, *this, &Job::ignore<ExpectedFrame>);
+        case FrameType::passed:
+            return dispatch(f, *this, &Job::ignore<PassedFrame>);
         case FrameType::leave:
             return dispatch(f, incoming_, &IncomingMigration::on_leave);
         case FrameType::homecoming:
@@ -209,14 +202,10 @@ void Job::route(const Frame& f) {
         }
         case FrameType::shared_done:
             return dispatch(f, mappings_, &DeputyMappings::on_shared_done);
-        case FrameType::file_get: {
-            auto m = FileGet::decode(f.body);
-            return m ? pieces_.on_file_get(f.id, *m) : session_.link_lost(m.error());
-        }
-        case FrameType::proc_told: {
-            auto m = ProcTold::decode(f.body);
-            return m ? route_proc_told(f.id, *m) : session_.link_lost(m.error());
-        }
+        case FrameType::file_get:
+            return dispatch(f, pieces_, &PieceSender::on_file_get);
+        case FrameType::proc_told:
+            return dispatch(f, *this, &Job::route_proc_told);
         case FrameType::clock_ask:
             role_.on_worker_time(f.id);
             return dispatch(f, *this, &Job::on_clock_ask);
@@ -231,6 +220,14 @@ void Job::route(const Frame& f) {
         default:
             return session_.link_lost({fmt::format("the node sent a {} frame, which only home may send", name(f.type))});
     }
+}
+
+void Job::on_used(const UsedFrame& used) {
+    auto p = table_.process(used.pid);
+    if (p) p->used = used.in_all;
+    HomeTid about(used.pid.value);
+    if (auto t = table_.thread(about)) p = t->process;
+    if (p) p->remote_cpu.report(p->pid, about, used.in_all);
 }
 
 void Job::on_clock_ask(const ClockAsk& ask) {

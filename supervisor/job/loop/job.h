@@ -107,8 +107,10 @@ private:
     void on_thread_ending(DeputyThread&);
     void close_link();
     void route_proc_told(uint64_t id, const ProcTold&);
-    template <class Component, class Message>
-    void dispatch(const Frame&, Component&, void (Component::*handler)(const Message&));
+    void dispatch(const Frame&, auto& component, auto handler);
+    template <class Body>
+    void ignore(const Body&) {}
+    void on_used(const UsedFrame&);
 
     JobSetup setup_;
     Loop& loop_;

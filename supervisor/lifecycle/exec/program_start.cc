@@ -257,7 +257,7 @@ Result<Image> ProgramStart::dump(Process& p, bool is_exec) {
 
 // If the process has only just come home, its id is not free on the node until the old copy is gone.
 void ProgramStart::send_image(const Image& image, ImageFrame frame) {
-    const Bytes body = encode_frame(image);
+    const Bytes body = to_bytes(image);
     frame.image = View(body);
     if (old_copies_.has_old_copy(frame.pid))
         old_copies_.keep_late_image(frame);

@@ -27,7 +27,7 @@ constexpr timespec kSilence{3, 0};         // after which a command says what it
 volatile sig_atomic_t interrupts = 0;
 
 Status take_report(const Frame& frame, HomePid pid, RemoteCpuTime& carried) {
-    auto used = UsedFrame::decode(frame.body);
+    auto used = decode<UsedFrame>(frame.body);
     if (!used) return std::unexpected(used.error());
     bool is_its_thread = access(fmt::format("/proc/{}/task/{}", pid.value, used->pid.value).c_str(), F_OK) == 0;
     if (is_its_thread) carried.report(pid, HomeTid(used->pid.value), used->in_all);
@@ -46,7 +46,7 @@ Result<std::optional<MovedFrame>> next_word(Link& link, HomePid pid, bool& calle
             continue;
         }
         if (*frame) {
-            if ((*frame)->type == FrameType::moved) return MovedFrame::decode((*frame)->body);
+            if ((*frame)->type == FrameType::moved) return decode<MovedFrame>((*frame)->body);
             return fail(fmt::format("its supervisor answers with a {} frame", name((*frame)->type)));
         }
         sigprocmask(SIG_BLOCK, &interrupt, &usual);
@@ -127,7 +127,7 @@ std::optional<pid_t> job_of(HomePid pid) {
         peer->link->send(FrameType::ask, 0, AskFrame{.wish = Wish::whose, .pid = pid});
         auto frame = peer->link->receive_wait(kAnswerMs);
         if (!frame && frame.error().code == ETIMEDOUT) silent = supervisor;
-        auto said = frame && frame->type == FrameType::moved ? MovedFrame::decode(frame->body) : fail("");
+        auto said = frame && frame->type == FrameType::moved ? decode<MovedFrame>(frame->body) : fail("");
         if (said && said->step == MovedFrame::Step::done) return supervisor;
     }
     return silent;                                 // it may be that one's, and must not be given a second job

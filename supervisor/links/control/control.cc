@@ -56,7 +56,7 @@ void Control::on_client(uint64_t number) {
             if (is_owner(number)) on_library_(client->fd(), {reinterpret_cast<const char*>(body.data()), body.size()});
             return drop(number);
         }
-        auto ask = AskFrame::decode((*frame)->body);
+        auto ask = decode<AskFrame>((*frame)->body);
         if ((*frame)->type != FrameType::ask || !ask) return drop(number);
         answer(number, *ask);
     }

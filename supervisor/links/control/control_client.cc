@@ -39,12 +39,12 @@ public:
 private:
     bool take(const Frame& frame) {
         if (frame.type == FrameType::checkpoint) {
-            auto status = checkpoint::StatusFrame::decode(frame.body);
+            auto status = decode<checkpoint::ProtectionStatus>(frame.body);
             if (status && may_speak_for(listing_.user, status->pid)) listing_.protection[status->pid] = *status;
         } else if (frame.type == FrameType::library) {
             listing_.job = from_bytes<JobStatus>(frame.body).value_or(JobStatus());
         } else if (frame.type == FrameType::placed) {
-            auto row = PlacedFrame::decode(frame.body);
+            auto row = decode<PlacedFrame>(frame.body);
             if (row && may_speak_for(listing_.user, row->pid) && seen_.insert(row->pid).second)
                 listing_.processes.push_back(std::move(*row));
         } else {

@@ -66,11 +66,11 @@ Hello hello_of_home(std::string command) {
 Result<Hello> hello_of_node(const Frame& first, const std::string& address) {
     auto node = place_of_address(address);
     if (first.type == FrameType::refuse) {
-        auto refuse = Refuse::decode(first.body);
+        auto refuse = decode<Refuse>(first.body);
         return fail(fmt::format("node {} refuses: {}", node, refuse ? refuse->reason : "no reason given"));
     }
     if (first.type != FrameType::hello) return fail(fmt::format("node {} does not speak our protocol", node));
-    auto hello = Hello::decode(first.body);
+    auto hello = decode<Hello>(first.body);
     if (!hello) return std::unexpected(hello.error());
     OMX_TRY(version_with(*hello, fmt::format("node {}", node), "this machine"));
     return hello;

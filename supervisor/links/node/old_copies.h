@@ -27,7 +27,7 @@ public:
     void note_old_copy(HomePid pid) { came_home_.insert(pid); }
     bool forget_old_copy(HomePid pid) { return came_home_.erase(pid) > 0; }
     bool has_late_image(HomePid pid) const { return late_images_.contains(pid); }
-    void keep_late_image(const ImageFrame& frame) { late_images_[frame.pid] = encode_frame(frame); }
+    void keep_late_image(const ImageFrame& frame) { late_images_[frame.pid] = to_bytes(frame); }
     std::optional<Bytes> take_late_image(HomePid pid) {
         auto late = late_images_.extract(pid);
         return late ? std::optional(std::move(late.mapped())) : std::nullopt;

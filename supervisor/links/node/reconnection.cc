@@ -127,7 +127,7 @@ void Reconnection::on_answer() {
     answer_.insert(answer_.end(), more.begin(), more.begin() + got);
     if (answer_.size() < kAnswerBytes) return;
     auto header = Reader(answer_).get<FrameHeader>();
-    auto there = Rejoined::decode(View(answer_).subspan(sizeof header));
+    auto there = decode<Rejoined>(View(answer_).subspan(sizeof header));
     if (header.type != static_cast<uint16_t>(FrameType::rejoined) || header.length != Rejoined::kBytes || !there)
         return give_up();
     loop_.unwatch_readable(channel_->fd());

@@ -15,14 +15,12 @@ struct RelayNode {
     Features features;
     HardLimits limits{};
     SessionToken token{};
-    OMX_FIELDS(name, address, cpu, features, limits, token)
 };
 
 // Each `expect` and `arrival` has a parcel with a list of these. The target gives them keys of its own.
 struct RelayedFile {
     Parcel::SharedFile file;  // Null for an entry of the image that is no file.
     KeptFiles::Watch watch{};
-    OMX_FIELDS(file, watch)
 };
 
 class RelayChannel {

@@ -35,11 +35,7 @@ constexpr size_t kPauseAboveBytes = 4 << 20, kResumeBelowBytes = 2 << 20, kMostQ
 constexpr double kLongestStallS = 30;
 constexpr const char* kTargetStalls = "the next node does not take its memory";
 
-void send_route(Link& link, const route::Message& message) {
-    Bytes body;
-    codec::append(body, message);
-    link.send(FrameType::route, 0, View(body));
-}
+void send_route(Link& link, const route::Message& message) { link.send(FrameType::route, 0, to_bytes(message)); }
 
 }  // namespace
 
@@ -156,7 +152,7 @@ Status RelaySource::on_target_frame(Relay& relay, Process& p, const Frame& frame
     if (frame.type == FrameType::hello) {
         on_hello(relay, p, frame.body);
     } else if (frame.type == FrameType::image_done) {
-        auto done = OMX_VALUE(ImageDone::decode(frame.body));
+        auto done = OMX_VALUE(decode<ImageDone>(frame.body));
         if (!done.error.empty()) return fail(done.error);
         if (relay.is_recovery && !relay.has_sent_pages) return fail("the next node claims what it cannot have yet");
         relay.advance(Stage::restored);
@@ -185,7 +181,7 @@ void RelaySource::on_hello(Relay& relay, Process& p, View body) {
         return give_up(p.pid, fmt::format("node {} takes no checkpoints", node.name));
     relay.advance(Stage::preparing);
     auto files = relay.is_recovery ? std::vector<RelayedFile>() : files_to_prefetch(p.pid, kept_, file_server_);
-    auto sent = send_with_files(*relay.channel, files, FrameType::expect, encode_frame(ExpectFrame{p.pid, {}, {}}));
+    auto sent = send_with_files(*relay.channel, files, FrameType::expect, to_bytes(ExpectFrame{p.pid, {}, {}}));
     if (!sent) give_up(p.pid, sent.error().what);
 }
 
@@ -220,18 +216,25 @@ bool RelaySource::intercepts(const Frame& frame) {
     auto* relay = find(pid);
     if (!relay || relay->is_recovery) return false;
     if (frame.type == leave) {
-        if (auto why = LeaveFrame::decode(frame.body); why && !leaves_alone(why->reason)) abort(pid, why->reason);
+        if (auto why = decode<LeaveFrame>(frame.body); why && !leaves_alone(why->reason)) abort(pid, why->reason);
         return false;
     }
-    if (frame.type == neighboured && relay->stage == Stage::preparing && relay->ticket == frame.id) on_prepared(*relay);
+    if (frame.type == neighboured && decode<ExpectedFrame>(frame.body) && relay->stage == Stage::preparing &&
+        relay->ticket == frame.id)
+        on_prepared(*relay);
     if (frame.type == neighboured || relay->stage < Stage::freezing) return false;
     if (frame.type == passed) {
-        relay->bytes = PassedFrame::decode(frame.body).value_or(PassedFrame()).bytes;
+        auto told = decode<PassedFrame>(frame.body);
+        if (!told) return false;  // The router ends the link.
+        relay->bytes = told->bytes;
         relay->progress_at = monotonic_seconds();
     } else if (frame.type == expect) {
-        relay->rooms = ExpectFrame::decode(frame.body).value_or(ExpectFrame()).rooms;
+        auto told = decode<ExpectFrame>(frame.body);
+        if (!told) return false;
+        relay->rooms = told->rooms;
         if (auto sent = send_with_files(*relay->channel, {}, expect, frame.body); !sent) abort(pid, sent.error().what);
     } else if (frame.type == to_come) {
+        if (!decode<ToComeFrame>(frame.body)) return false;
         // Release 0.4 asks for this answer at the end of its rounds.
         link_.send(expected, 0, ExpectedFrame{pid, !relay->rooms.empty()});
     } else {
@@ -244,9 +247,8 @@ void RelaySource::pass_pages(Relay& relay, const Frame& frame) {
     constexpr int kPatienceMs = 1000;
     auto& target = relay.channel->link();
     // A malformed frame would end the link of the next node, and so its other guests.
-    auto pages = PagesFrame::decode(frame.body);
-    if (!pages)
-        return session_.link_lost({fmt::format("the node sent a {} frame that makes no sense", name(frame.type))});
+    auto pages = decode<PagesFrame>(frame.body);
+    if (!pages) return session_.link_lost(pages.error());
     // These are left over from a relay that was aborted.
     if (frame.type == FrameType::pages ? relay.stage < Stage::restoring : relay.rooms.empty()) return;
     relay.bytes += pages->data.size();
@@ -333,13 +335,13 @@ Status RelaySource::send_image(Relay& relay, Process& p) {
     auto files =
         OMX_VALUE(relay.is_recovery ? files_of_checkpoint(recovery_.checkpoint_of(p.pid), image, kept_, file_server_)
                                     : files_of_guest(image, kept_, file_server_));
-    auto body = encode_frame(image);
+    auto body = to_bytes(image);
     if (body.size() > kMaxFrameBytes / 2) return fail("its memory has too many pieces");
     if (!relay.is_recovery) h.state.advance(MigrationPhase::transferring);
     relay.advance(Stage::restoring);
     relay.channel->link().send(FrameType::used, 0, UsedFrame{p.pid, used});
     ArrivalFrame arrival{.pid = p.pid, .monotonic = h.monotonic, .shared = {}, .in_place = h.in_place, .image = body};
-    return send_with_files(*relay.channel, files, FrameType::arrival, encode_frame(arrival));
+    return send_with_files(*relay.channel, files, FrameType::arrival, to_bytes(arrival));
 }
 
 // ---- the commit ----

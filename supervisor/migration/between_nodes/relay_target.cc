@@ -104,7 +104,7 @@ Result<FileKey> RelayTarget::register_file(HomePid pid, const RelayedFile& relay
 }
 
 Status RelayTarget::pass_expect(Arrival& arrival, View body, const std::vector<RelayedFile>& files) {
-    auto expect = ExpectFrame::decode(body);
+    auto expect = decode<ExpectFrame>(body);
     if (!expect) return std::unexpected(expect.error());
     const PidView ids(arrival.pid);
     OMX_TRY(ids.may_go_to(setup_.node_features));
@@ -120,7 +120,7 @@ Status RelayTarget::pass_expect(Arrival& arrival, View body, const std::vector<R
 }
 
 Status RelayTarget::pass_image(Arrival& arrival, View body, const std::vector<RelayedFile>& files) {
-    auto frame = ArrivalFrame::decode(body);
+    auto frame = decode<ArrivalFrame>(body);
     auto image = frame ? Image::decode(frame->image) : std::unexpected(frame.error());
     if (!image) return std::unexpected(image.error());
     if (table_.threads().size() + image->threads.size() > setup_.limits.deputies ||
@@ -134,7 +134,7 @@ Status RelayTarget::pass_image(Arrival& arrival, View body, const std::vector<Re
         key = *named;
     }
     OMX_TRY(PidView(arrival.pid).add_to(*image));
-    auto renamed = encode_frame(*image);
+    auto renamed = to_bytes(*image);
     frame->image = renamed;
     link_.send(FrameType::arrival, 0, *frame, kInOrder);
     arrival.stage = Arrival::Stage::restoring;
@@ -159,18 +159,18 @@ bool RelayTarget::intercepts(const Frame& frame) {
 // What goes on to the source's node is checked, because a malformed frame would end that link.
 Status RelayTarget::on_node_frame(Arrival& arrival, const Frame& frame) {
     auto body = frame.body;
-    auto ready = encode_frame(ReadyFrame{arrival.pid, {}});  // Home has every file, so none travels as memory.
+    auto ready = to_bytes(ReadyFrame{arrival.pid, {}});  // Home has every file, so none travels as memory.
     if (frame.type == FrameType::expected) {
-        auto expected = ExpectedFrame::decode(body);
+        auto expected = decode<ExpectedFrame>(body);
         if (arrival.answers_due > 0) arrival.answers_due--;
         if (!expected) return std::unexpected(expected.error());
         arrival.end_will_be_reported |= expected->has_rooms;
     } else if (frame.type == FrameType::held) {
-        OMX_TRY(HeldFrame::decode(body));
+        OMX_TRY(decode<HeldFrame>(body));
     } else if (frame.type == FrameType::ready) {
         body = ready;
     } else {
-        auto done = frame.type == FrameType::image_done ? ImageDone::decode(body) : fail("it was killed there");
+        auto done = frame.type == FrameType::image_done ? decode<ImageDone>(body) : fail("it was killed there");
         arrival.end_was_reported |= !done || !done->error.empty();
         if (!done || !done->error.empty()) return fail(done ? done->error : done.error().what);
         if (arrival.stage != Arrival::Stage::restoring) return fail("it claims a process that it cannot have yet");
@@ -244,7 +244,7 @@ bool RelayTarget::on_probe_answer(const Frame& frame) {
     auto& arrival = found->second;
     arrival.probe = 0;
     arrival.next_probe = monotonic_seconds() + std::chrono::duration<double>(kProbePause).count();
-    auto told = ProcTold::decode(frame.body);
+    auto told = decode<ProcTold>(frame.body);
     if (!told || told->error != ESRCH || (arrival.end_will_be_reported && !arrival.end_was_reported)) return true;
     auto pid = arrivals_.extract(found).key();
     const auto* p = table_.process(pid);

@@ -10,7 +10,6 @@ struct RelayedState {
     struct Output {
         GuestAddr at;
         Bytes data;
-        OMX_FIELDS(at, data)
     };
     struct Thread {
         HomeTid tid;
@@ -21,7 +20,6 @@ struct RelayedState {
     std::vector<Output> outputs;
     std::vector<Thread> threads;
     std::vector<PendingSignal> signals;
-    OMX_FIELDS(outputs, threads, signals)
 };
 
 // Why its deputy cannot pass to another supervisor. `has_company`: the job has other guests on its node.

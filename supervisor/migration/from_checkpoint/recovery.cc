@@ -87,9 +87,9 @@ bool Recovery::intercepts(const Frame& frame) {
     auto* p = table_.process(Reader(frame.body).get<HomePid>());
     if (!p || !p->state.is_remote() || !protections_.find(p->pid) || old_copies_.has_old_copy(p->pid)) return false;
     std::string what;
-    if (auto lost = frame.type == FrameType::lost ? LostFrame::decode(frame.body) : fail(""))
+    if (auto lost = frame.type == FrameType::lost ? decode<LostFrame>(frame.body) : fail(""))
         what = fmt::format("node {} has ended a guest: {}", setup_.node_name, lost->reason);
-    if (auto gone = frame.type == FrameType::gone ? GoneFrame::decode(frame.body) : fail(""); gone && was_killed(*gone))
+    if (auto gone = frame.type == FrameType::gone ? decode<GoneFrame>(frame.body) : fail(""); gone && was_killed(*gone))
         what = fmt::format("a guest was killed on node {} (out of memory there?)", setup_.node_name);
     if (!what.empty() && begin(*p, what, what)) return true;
     protections_.on_guest_end(*p);

@@ -61,7 +61,6 @@ private:
     struct Announcement {
         std::string what, former_node;
         double taken_at = 0;
-        OMX_FIELDS(what, former_node, taken_at)
     };
     enum class Calls : uint8_t { over, running, changed };
     [[nodiscard]] bool is_restoring() const;

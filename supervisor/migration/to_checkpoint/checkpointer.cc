@@ -69,16 +69,11 @@ void Checkpointer::start(Process& p, CheckpointPurpose purpose, std::optional<do
                     .bytes_per_s = static_cast<uint64_t>(bytes_per_s_),
                     .skips_idle_guest = purpose == CheckpointPurpose::periodic && !has_repeats};
     // An effect has to wait for the last page, so a guest that is about to make one gains nothing from a snapshot.
-    attempt.may_be_live = setup_.node_features.has(Feature::live_checkpoints) && guest.mode != RecoverMode::always &&
-                          purpose != CheckpointPurpose::before_call;
+    attempt.may_be_live = guest.mode != RecoverMode::always && purpose != CheckpointPurpose::before_call;
     send(attempt.may_be_live ? FromHome(LiveRequest{request}) : FromHome(request));
 }
 
-void Checkpointer::send(const FromHome& message) {
-    Bytes body;
-    codec::append(body, message);
-    link_.send(FrameType::checkpoint, 0, View(body));
-}
+void Checkpointer::send(const FromHome& message) { link_.send(FrameType::checkpoint, 0, to_bytes(message)); }
 
 Checkpointer::Attempt Checkpointer::close(HomePid pid) {
     auto attempt = std::move(attempts_.extract(pid).mapped());
@@ -127,9 +122,8 @@ void Checkpointer::on_image(Process& p, const HomecomingFrame& frame) {
     kept_.restore_sharing(*image);
     for (auto& [tid, t] : p.threads)
         if (t->stands) interrupt(*t);
-    // Such a node refuses to send the pages of a guest that shares memory with another.
-    bool is_alone = setup_.node_features.has(Feature::live_checkpoints);
-    if (auto adopted = adopt_unshared_memory(*image, shared_, table_, is_alone); !adopted)
+    // The node refuses to send the pages of a guest that shares memory with another.
+    if (auto adopted = adopt_unshared_memory(*image, shared_, table_, true); !adopted)
         return refuse(p, adopted.error());
     auto made = Checkpoint::of(std::move(*image), std::move(body), kept_);
     if (!made) return refuse(p, made.error());

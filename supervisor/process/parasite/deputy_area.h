@@ -5,7 +5,7 @@
 #include <span>
 #include <vector>
 
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 #include "supervisor/process/parasite/slot.h"
 
 namespace omx {

@@ -51,7 +51,7 @@ void UnfinishedWrites::mark(ThreadState& thread) const {
 
 Bytes UnfinishedWrites::encode(Image& image) const {
     auto vdso = std::ranges::find(image.regions, RegionKind::vdso, &Region::kind);
-    if (in_frames_.empty() || vdso == image.regions.end()) return encode_frame(image);
+    if (in_frames_.empty() || vdso == image.regions.end()) return to_bytes(image);
     auto at_home = image.threads;
     for (auto& thread : image.threads) {
         auto found = in_frames_.find(thread.tid);
@@ -61,7 +61,7 @@ Bytes UnfinishedWrites::encode(Image& image) const {
         // A handler ends the write with the count so far, as it does at home.
         thread.interrupted = abi::kErestartNoHand;
     }
-    auto body = encode_frame(image);
+    auto body = to_bytes(image);
     image.threads = std::move(at_home);
     return body;
 }

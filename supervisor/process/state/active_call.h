@@ -6,8 +6,8 @@
 #include <string>
 
 #include "loader/dump/proc_view.h"
-#include "protocol/cluster/codec.h"
 #include "protocol/syscalls/marshal.h"
+#include "protocol/wire/codec.h"
 #include "supervisor/process/parasite/slots.h"
 
 namespace omx {
@@ -87,7 +87,6 @@ struct KeptReply {
     bool made_again = false;  // As in ActiveCall.
     Bytes body;
     std::optional<TimeLeft> time_left;
-    OMX_FIELDS(id, nr, args, restart, made_again, body, time_left)
 };
 
 }  // namespace omx

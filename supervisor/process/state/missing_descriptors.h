@@ -6,7 +6,7 @@
 #include <map>
 #include <vector>
 
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 #include "supervisor/process/state/told_calls.h"
 
 namespace omx {
@@ -36,7 +36,6 @@ private:
     struct Entry {
         std::shared_ptr<UniqueFd> pin;  // The file that was meant, if that is known.
         bool closes_on_exec = false;
-        OMX_FIELDS(pin, closes_on_exec)
     };
     static ToldCall placeholder(int number, const Entry&);
 

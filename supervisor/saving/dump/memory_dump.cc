@@ -145,7 +145,7 @@ Result<MemoryDump> MemoryDump::plan(SavedProcess& process, const Ranges& holes, 
     OMX_TRY(check_image(dump.image_));
     if (has_handler_over(HomePid(tid.value), dump.image_, {.machines = vdsos.machines}))
         return fail_for_now("a signal's handler has interrupted it while it read a clock");
-    process.image = encode_frame(dump.image_);
+    process.image = to_bytes(dump.image_);
     return dump;
 }
 

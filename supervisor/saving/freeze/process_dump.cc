@@ -280,7 +280,7 @@ Result<ProcessDump> dump_process(DeputyProcess& p, DeputyInjector& injector, Thr
     for (auto& thread : image->threads) as_it_sees(thread.tid);
     for (auto& signal : image->pending) as_it_sees(signal.tid);
     image->pid = HomePid(saved.pid = image->threads.front().tid.value);
-    saved.image = encode_frame(*image);
+    saved.image = to_bytes(*image);
     if (saved.image.size() > kMaxFrameBytes / 2) return fail("it has too many threads");
     return ProcessDump{std::move(saved), std::move(holes)};
 }
