@@ -24,12 +24,6 @@ bool ToldName::is_sound() const {
 
 bool ToldDirectory::is_sound() const { return path.starts_with('/') && path.size() <= kLongestPath; }
 
-Result<NamesFrame> NamesFrame::decode(View body) {
-    auto frame = from_bytes<NamesFrame>(body);
-    if (!frame) return fail("what home sent about names of files makes no sense");
-    return std::move(*frame);
-}
-
 std::optional<NameQuestion> NameQuestion::of(uint32_t nr, const CallArgs& a) {
     using Question = std::optional<NameQuestion>;
     constexpr uint64_t of_stat = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_EMPTY_PATH, of_access = AT_SYMLINK_NOFOLLOW | AT_EACCESS;

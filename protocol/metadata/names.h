@@ -81,7 +81,6 @@ struct NamesFrame {
         visit(afresh, moves, retiring, retired);
         for (size_t i = 0; visit.has_more(i < told.size()); i++) visit(i < told.size() ? told[i] : told.emplace_back());
     }
-    static Result<NamesFrame> decode(View);
 };
 
 // A call that may end by what a name is, and what it asks.

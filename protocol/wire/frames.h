@@ -60,12 +60,10 @@ struct Hello {
             if (features.has(Feature::has_limits)) visit(hard_limits);
         });
     }
-    static Result<Hello> decode(View);
 };
 
 struct Refuse {
     LineText reason;
-    static Result<Refuse> decode(View);
 };
 
 // The first frame, `rejoin` or `join_peer`, of a connection that belongs to a session.
@@ -78,13 +76,11 @@ struct JoinHello {
     void visit_fields(auto&& visit) {
         visit_versioned(visit, version, [&] { visit(token, number); });
     }
-    static Result<JoinHello> decode(View);
 };
 
 struct Rejoined {
     static constexpr size_t kBytes = 8;
     uint64_t frames = 0;  // That the node has received on the link.
-    static Result<Rejoined> decode(View);
 };
 
 // ---- the life of guests ----
@@ -97,14 +93,12 @@ struct ImageFrame {
     View image;               // loader/image/image.h
     static constexpr auto kTail = &ImageFrame::image;
     [[nodiscard]] bool is_sound() const { return pid.value > 0 && tid.value > 0; }
-    static Result<ImageFrame> decode(View);
 };
 
 struct ImageDone {
     HomePid pid;
     LineText error;  // Empty: it runs.
     [[nodiscard]] bool is_sound() const { return pid.value > 0; }
-    static Result<ImageDone> decode(View);
 };
 
 struct SignalFrame {
@@ -112,13 +106,11 @@ struct SignalFrame {
     HomeTid tid;  // 0: the node's kernel chooses the thread.
     siginfo_t info{};
     [[nodiscard]] bool is_sound() const;
-    static Result<SignalFrame> decode(View);
 };
 
 struct KillFrame {
     HomePid pid;
     [[nodiscard]] bool is_sound() const { return pid.value > 0; }
-    static Result<KillFrame> decode(View);
 };
 
 // On all nodes so far, by a process itself and by the children that it has waited for.
@@ -130,7 +122,6 @@ struct UsedFrame {
     HomePid pid;
     CpuTimeUsed in_all;
     [[nodiscard]] bool is_sound() const { return pid.value > 0; }
-    static Result<UsedFrame> decode(View);
 };
 
 struct GoneFrame {
@@ -139,7 +130,6 @@ struct GoneFrame {
     uint64_t user_us = 0, system_us = 0, max_rss_kib = 0, wall_us = 0;  // Of this guest, with the node's own work.
     CpuTimeUsed in_all{};
     [[nodiscard]] bool is_sound() const;
-    static Result<GoneFrame> decode(View);
 };
 
 // The guest is already gone.
@@ -148,28 +138,24 @@ struct LostFrame {
     LineText reason;
     NameText call;  // For --stats, if an unsupported call is the cause.
     [[nodiscard]] bool is_sound() const { return pid.value > 0; }
-    static Result<LostFrame> decode(View);
 };
 
 struct FreezeFrame {
     HomePid pid;
     bool frozen = false;
     [[nodiscard]] bool is_sound() const { return pid.value > 0; }
-    static Result<FreezeFrame> decode(View);
 };
 
 struct MaskFrame {
     HomeTid tid;
     uint64_t mask = 0;
     [[nodiscard]] bool is_sound() const { return tid.value > 0; }
-    static Result<MaskFrame> decode(View);
 };
 
 struct SchedulingFrame {
     HomeTid tid;
     Scheduling scheduling;
     [[nodiscard]] bool is_sound() const { return tid.value > 0 && scheduling.sound(); }
-    static Result<SchedulingFrame> decode(View);
 };
 
 // `pid` is the process that home made for a clone of thread `caller`. If it is the caller's own, the frame means the
@@ -180,7 +166,6 @@ struct UndoFrame {
     HomeTid caller;
     uint64_t call = 0;
     [[nodiscard]] bool is_sound() const { return pid.value > 0 && caller.value > 0; }
-    static Result<UndoFrame> decode(View);
 };
 
 // ---- files ----
@@ -197,15 +182,12 @@ struct FileKey {
         return device == other.device && inode == other.inode && bytes == other.bytes && mtime_ns == other.mtime_ns &&
                ctime_ns == other.ctime_ns;
     }
-    void encode(Writer&) const;
-    static FileKey read(Reader&);
 };
 
 struct FileGet {
     uint64_t handle = 0, offset = 0, bytes = 0;
     // The sum of the two fits an off_t.
     [[nodiscard]] bool is_sound() const { return offset <= INT64_MAX && bytes <= INT64_MAX - offset; }
-    static Result<FileGet> decode(View);
 };
 
 // Answers a FileGet, in one or more frames of its id with rising offsets. A short file ends early.
@@ -216,12 +198,10 @@ struct FileData {
     View data;
     static constexpr auto kTail = &FileData::data;
     [[nodiscard]] bool is_sound() const;
-    static Result<FileData> decode(View);
 };
 
 struct FileDone {
     uint64_t handle = 0;
-    static Result<FileDone> decode(View);
 };
 
 // Follows the FileKey in home's reply to an mmap of a file that both ends will have.
@@ -231,8 +211,6 @@ struct SharedGrant {
     uint64_t number = 0;    // Of the last SharedFrame that `content` includes.
     View content;
     [[nodiscard]] bool is_sound() const { return content.size() <= kMaxSharedBytes; }
-    void encode(Writer&) const;
-    static SharedGrant read(Reader&);
 };
 
 struct SharedFrame {
@@ -241,19 +219,16 @@ struct SharedFrame {
     uint64_t bytes = 0;           // From home the file's size, and from the node 0.
     std::vector<Change> changes;  // They ascend and do not overlap.
     [[nodiscard]] bool is_sound() const;
-    static Result<SharedFrame> decode(View);
 };
 
 struct SharedDone {
     uint64_t handle = 0;
     uint32_t grant = 0;
-    static Result<SharedDone> decode(View);
 };
 
 struct SharedOver {
     uint64_t handle = 0;
     LineText reason;
-    static Result<SharedOver> decode(View);
 };
 
 // ---- migration ----
@@ -304,7 +279,6 @@ struct ExpectFrame {
         visit.require(inner && inner.pid > 0);
     }
     [[nodiscard]] bool is_sound() const;
-    static Result<ExpectFrame> decode(View);
 };
 
 struct ExpectedFrame {
@@ -312,7 +286,6 @@ struct ExpectedFrame {
     bool has_rooms = false;      // All of them.
     bool stop_and_copy = false;  // The destination wants no pre-copy.
     [[nodiscard]] bool is_sound() const { return pid.value > 0; }
-    static Result<ExpectedFrame> decode(View);
 };
 
 // One digest for each page from `address` on, by the seed of the ExpectFrame. None: the sender is still at work.
@@ -322,21 +295,18 @@ struct HeldFrame {
     uint64_t address = 0;
     std::vector<PageDigest> digests{};
     [[nodiscard]] bool is_sound() const;
-    static Result<HeldFrame> decode(View);
 };
 
 struct ToComeFrame {
     HomePid pid;
     std::vector<AddressRange> pages;
     [[nodiscard]] bool is_sound() const;
-    static Result<ToComeFrame> decode(View);
 };
 
 struct PassedFrame {
     HomePid pid;
     uint64_t bytes = 0;
     [[nodiscard]] bool is_sound() const { return pid.value > 0; }
-    static Result<PassedFrame> decode(View);
 };
 
 // The process's files are those of the image, and those that it has mapped shared.
@@ -351,7 +321,6 @@ struct ArrivalFrame {
     std::vector<AddressRange> in_place;  // What was pre-copied there is right, but for the pages that follow.
     View image;
     [[nodiscard]] bool is_sound() const;
-    static Result<ArrivalFrame> decode(View);
 };
 
 // Answered by a LeaveFrame, unless the guest exits or executes a program first.
@@ -359,7 +328,6 @@ struct ComeFrame {
     HomePid pid;
     LineText reason;
     [[nodiscard]] bool is_sound() const { return pid.value > 0; }
-    static Result<ComeFrame> decode(View);
 };
 
 struct LeaveFrame {
@@ -369,7 +337,6 @@ struct LeaveFrame {
     HomeTid dies;               // The thread that is to die at home, of the one signal in its image, or 0.
     uint64_t memory_bytes = 0;  // Private and anonymous.
     [[nodiscard]] bool is_sound() const { return pid.value > 0 && dies.value >= 0; }
-    static Result<LeaveFrame> decode(View);
 };
 
 // The node repeats it for as long as the guest is beyond a limit.
@@ -378,7 +345,6 @@ struct EvictFrame {
     uint64_t memory_bytes = 0;
     LineText reason;
     [[nodiscard]] bool is_sound() const { return pid.value > 0; }
-    static Result<EvictFrame> decode(View);
 };
 
 // The fields are as in ArrivalFrame.
@@ -388,7 +354,6 @@ struct HomecomingFrame {
     std::vector<AddressRange> in_place;
     View image;
     [[nodiscard]] bool is_sound() const;
-    static Result<HomecomingFrame> decode(View);
 };
 
 struct ReadyFrame {
@@ -400,7 +365,6 @@ struct ReadyFrame {
         visit.packed(whole);
     }
     [[nodiscard]] bool is_sound() const { return pid.value > 0; }
-    static Result<ReadyFrame> decode(View);
 };
 
 struct PagesFrame {
@@ -410,7 +374,6 @@ struct PagesFrame {
     View data;
     static constexpr auto kTail = &PagesFrame::data;
     [[nodiscard]] bool is_sound() const { return pid.value > 0 && address <= INT64_MAX - kMaxFrameBytes; }
-    static Result<PagesFrame> decode(View);
 };
 
 // ---- what guests see of their machine ----
@@ -426,7 +389,6 @@ struct ProcAsk {
     uint32_t bytes = 0;
     View data;
     [[nodiscard]] bool is_sound() const { return pid.value > 0 && task.value > 0 && bytes <= kMaxFrameBytes / 2; }
-    static Result<ProcAsk> decode(View);
 };
 
 // Answers the ProcAsk of its id.
@@ -435,13 +397,11 @@ struct ProcTold {
     uint32_t written = 0;
     View data;
     [[nodiscard]] bool is_sound() const;
-    static Result<ProcTold> decode(View);
 };
 
 struct ClockAsk {
     int64_t asked = 0;     // The node's time, which comes back with the answer.
     uint32_t at_work = 0;  // The runnable tasks on the node, of all jobs.
-    static Result<ClockAsk> decode(View);
 };
 
 // Home's clocks at one moment, in nanoseconds.
@@ -450,7 +410,6 @@ struct ClockFrame {
     int64_t monotonic = 0;
     int64_t realtime = 0, tai = 0, boottime = 0, raw = 0;  // How far these are ahead of `monotonic`.
     [[nodiscard]] bool is_sound() const;
-    static Result<ClockFrame> decode(View);
 };
 
 // ---- between a supervisor and commands ----
@@ -483,7 +442,6 @@ struct AskFrame {
         wish = static_cast<Wish>(code & ~kByBalancer);
     }
     [[nodiscard]] bool is_sound() const { return wish >= Wish::list && wish <= Wish::steer && pid.value >= 0; }
-    static Result<AskFrame> decode(View);
 };
 
 struct PlacedFrame {
@@ -499,7 +457,6 @@ struct PlacedFrame {
     uint64_t resident_bytes = 0;
     bool locked = false;
     [[nodiscard]] bool is_sound() const { return pid.value > 0; }
-    static Result<PlacedFrame> decode(View);
 };
 
 // A thread in a sleep that its kernel continues, and whose end nobody else could find out
@@ -520,7 +477,6 @@ struct MovedFrame {
     LineText text;
     std::vector<LeftAsleep> asleep;  // Of a detached process, for the supervisor that attaches it next.
     [[nodiscard]] bool is_sound() const { return step <= Step::other_node && asleep.size() <= kMostAsleep; }
-    static Result<MovedFrame> decode(View);
 };
 
 // `signature` is that of `decode`, and so names the body's type.
@@ -549,8 +505,6 @@ View put_all_but_tail(Bytes& bytes, const Body& body) {
         return {};
     }
 }
-
-Bytes encode_frame(const auto& body) { return to_bytes(body); }
 
 // With its header, for a connection that is no link yet.
 Bytes whole_frame(FrameType type, const auto& message) {

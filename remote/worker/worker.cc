@@ -1,5 +1,6 @@
 #include "protocol/recorder/flight_recorder.h"
 #include "remote/worker/worker.h"
+#include "protocol/transport/dispatch.h"
 
 #include <fcntl.h>
 #include <sys/wait.h>
@@ -74,11 +75,8 @@ void Worker::on_link() {
     } while (!session_.is_over() && link_.has_buffered_frame());
 }
 
-template <class Component, class Message>
-void Worker::dispatch(const Frame& f, Component& component, void (Component::*handler)(const Message&)) {
-    auto m = Message::decode(f.body);
-    if (!m) return session_.link_ended(m.error());
-    (component.*handler)(*m);
+void Worker::dispatch(const Frame& f, auto& component, auto handler) {
+    if (auto done = decode_and_call(f, component, handler); !done) session_.link_ended(done.error());
 }
 
 void Worker::on_frame(const Frame& f) {
@@ -114,14 +112,9 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::held: return dispatch(f, source_, &MigrationSource::on_held);
         case FrameType::to_come: return dispatch(f, destination_, &MigrationDestination::on_to_come);
         case FrameType::route: return on_route(f.body);
-        case FrameType::pace:
-            if (auto p = guests_.process(Reader(f.body).get<HomePid>())) p->holds_pages_back = f.id != 0;
-            return;
+        case FrameType::pace: return dispatch(f, *this, &Worker::on_pace);
         case FrameType::go_on: return dispatch(f, destination_, &MigrationDestination::on_go_on);
-        case FrameType::proc_ask: {
-            auto m = ProcAsk::decode(f.body);
-            return m ? procfs_.on_proc_ask(f.id, *m) : session_.link_ended(m.error());
-        }
+        case FrameType::proc_ask: return dispatch(f, procfs_, &NodeProcfs::on_proc_ask);
         case FrameType::clock: return dispatch(f, *this, &Worker::on_clock);
         case FrameType::written: return dispatch(f, source_, &MigrationSource::on_written);
         case FrameType::used: return dispatch(f, timekeeper_, &Timekeeper::on_used);
@@ -138,6 +131,10 @@ void Worker::on_frame(const Frame& f) {
         default:
             return session_.link_ended({fmt::format("home sent a {} frame, which only a node may send", name(f.type)), EPROTO});
     }
+}
+
+void Worker::on_pace(uint64_t holds_back, const KillFrame& guest) {
+    if (auto p = guests_.process(guest.pid)) p->holds_pages_back = holds_back != 0;
 }
 
 void Worker::on_cache(View body) {

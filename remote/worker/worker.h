@@ -52,8 +52,8 @@ private:
     void on_clock(const ClockFrame&);
     void end_everything();
     void on_side_door();
-    template <class Component, class Message>
-    void dispatch(const Frame&, Component&, void (Component::*handler)(const Message&));
+    void dispatch(const Frame&, auto& component, auto handler);
+    void on_pace(uint64_t holds_back, const KillFrame&);
 
     WorkerSetup setup_;
     Loop& loop_;

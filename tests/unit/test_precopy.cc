@@ -44,7 +44,7 @@ struct Copy {
     void take_what_has_come() {
         for (auto frame = in->receive(); frame && *frame; frame = in->receive()) {
             REQUIRE((*frame)->type == FrameType::pages_ahead);
-            auto pages = PagesFrame::decode((*frame)->body);
+            auto pages = decode<PagesFrame>((*frame)->body);
             REQUIRE(pages);
             if (!pages->data.empty()) put(pages->address, pages->data);
         }
@@ -248,9 +248,9 @@ TEST_CASE("staged rooms are ready, and the source is answered, only when it has 
     CHECK((answers.empty() && !rooms.are_ready_for()));
     while (rooms.send_digests(*copy.out) || copy.out->queued_bytes()) {
         REQUIRE(copy.loop->run_once(0));
-        for (auto frame = copy.in->receive(); frame && *frame; frame = copy.in->receive()) precopy.on_held(HeldFrame::decode((*frame)->body).value());
+        for (auto frame = copy.in->receive(); frame && *frame; frame = copy.in->receive()) precopy.on_held(decode<HeldFrame>((*frame)->body).value());
     }
-    for (auto frame = copy.in->receive(); frame && *frame; frame = copy.in->receive()) precopy.on_held(HeldFrame::decode((*frame)->body).value());
+    for (auto frame = copy.in->receive(); frame && *frame; frame = copy.in->receive()) precopy.on_held(decode<HeldFrame>((*frame)->body).value());
     rooms.stop_preparing();
     CHECK(rooms.are_ready_for({&memory.range, 1}));
     rooms.refuse();

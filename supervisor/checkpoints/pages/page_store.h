@@ -10,7 +10,7 @@
 #include "protocol/base/bytes.h"
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 #include "supervisor/checkpoints/families/family_store.h"
 #include "supervisor/checkpoints/pages/locked_pages.h"
 
