@@ -129,6 +129,5 @@ struct Image {
     static Result<Image> decode(View body);
 };
 Bytes to_bytes(const Image&);
-inline Bytes encode_frame(const Image& image) { return to_bytes(image); }
 
 }  // namespace omx

@@ -6,7 +6,7 @@
 #include <optional>
 
 #include "loader/os/address_ranges.h"
-#include "protocol/cluster/codec.h"
+#include "protocol/wire/codec.h"
 
 namespace omx {
 
@@ -63,7 +63,6 @@ private:
     struct Chunk {
         uint64_t present = 0;  // A bit for each page.
         std::array<Value, kChunkPages> values{};
-        OMX_FIELDS(present, values)
     };
     static uint64_t bit_of(uint64_t address) { return uint64_t{1} << (address % kChunkBytes / kPageSize); }
 

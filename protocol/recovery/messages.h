@@ -33,7 +33,7 @@ struct Digests {
     std::vector<PageDigest> digests;
 };
 
-// With Feature::live_checkpoints: the node may send the pages from a snapshot. `longest_us` then bounds all the time
+// The node may send the pages from a snapshot. `longest_us` then bounds all the time
 // that the guest loses.
 struct LiveRequest {
     Request request;

@@ -23,7 +23,6 @@ enum class Feature : uint32_t {
     pieces = 1 << 12,
     peer_links = 1 << 14,
     compression = 1 << 15,
-    live_checkpoints = 1 << 18,
     containers = 1 << 19,
     open_notes = 1 << 20,
     has_limits = 1 << 17,  // The node's hello ends with its hard limits. It is not in all().
@@ -35,7 +34,7 @@ enum class Feature : uint32_t {
 
 struct Features {
     uint32_t bits = 0;
-    // Bits 8, 9 and 16 mean nothing to us, but release 0.4.0 does without mechanisms if its peer lacks them.
+    // Bits 8, 9, 16 and 18 mean nothing to us, but release 0.4.0 does without mechanisms if its peer lacks them.
     static constexpr Features all() { return {8191 | 7 << 14 | 7 << 18}; }
     [[nodiscard]] constexpr bool has(Feature one) const { return bits & static_cast<uint32_t>(one); }
     constexpr void add(Feature one) { bits |= static_cast<uint32_t>(one); }

@@ -79,7 +79,7 @@ Protection* FirstCheckpoints::begin(Process& p, Result<Checkpoint> checkpoint) {
 
 void FirstCheckpoints::on_new_program(Process& p, const Image& image) {
     if (!is_wanted_for(p)) return;
-    auto body = encode_frame(image);
+    auto body = to_bytes(image);
     auto copy = Image::decode(View(body));
     auto* guest =
         begin(p, copy ? Checkpoint::of(std::move(*copy), std::move(body), kept_) : std::unexpected(copy.error()));
@@ -142,8 +142,7 @@ bool FirstCheckpoints::step(Process& p) {
     if (is_done) {
         present(guest.pages).commit(false);
         guest.base = kFirstCheckpoint;
-        if (setup_.node_features.has(Feature::live_checkpoints) && is_large_worker(guest))
-            guest.schedule.expect_effects(monotonic_seconds());
+        if (is_large_worker(guest)) guest.schedule.expect_effects(monotonic_seconds());
     } else {
         give_up(p, guest, is_done.error().what);
     }

@@ -1,3 +1,0 @@
-// The codec has moved.
-#pragma once
-#include "protocol/wire/codec.h"
