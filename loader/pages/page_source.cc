@@ -61,7 +61,7 @@ void PageSource::leave_out(const Ranges& pages) {
 }
 
 Result<Ranges> PageSource::pages_of(const PageRange& range) const {
-    const Ranges whole{{range.start, range.end}};
+    Ranges whole{{range.start, range.end}};
     if (range.everything) return whole;
     if (range.written_only) return pages_.scan(whole, {.all_of = PageScan::kWritten});
     auto scanned = pages_.scan(whole, {.none_of = PageScan::kOfFile | (range.of_file ? 0 : PageScan::kZeroPage)});

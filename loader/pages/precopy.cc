@@ -122,6 +122,7 @@ void Precopy::begin_round() {
     sent_ = united(sent_, pages);
     next_look_ = kLittleBytes;
     std::vector<PageRange> ranges;
+    ranges.reserve(pages.size());
     // From the second round on, a page of zeroes may replace another.
     for (auto [start, end] : pages)
         ranges.push_back({.start = start, .end = end, .everything = true, .of_file = rounds_ > 1, .there = digests_});
