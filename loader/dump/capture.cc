@@ -1,4 +1,5 @@
 #include "loader/dump/capture.h"
+#include "loader/dump/captured_memory.h"
 #include "loader/dump/held_files.h"
 #include "loader/image/image_check.h"
 #include "loader/dump/mapped_files.h"
@@ -9,107 +10,67 @@
 #include "loader/os/scheduling.h"
 #include "loader/os/text_scan.h"
 #include "loader/os/vdso_symbols.h"
+#include "loader/tracing/tracee.h"
 #include "protocol/base/file_systems.h"
 #include <algorithm>
 #include <elf.h>
 #include <fcntl.h>
-#include <sys/ptrace.h>
-#include <sys/resource.h>
 #include <sys/stat.h>
-#include <sys/uio.h>
 #include <time.h>
 
 namespace omx {
 namespace {
 
-// From linux/ptrace.h, which can't be included together with sys/ptrace.h.
-constexpr auto kGetSignalMask = static_cast<__ptrace_request>(0x420a);
-constexpr uint64_t k64BitCode = 0x33;       // the kernel's user code segment in long mode
-
-Status capture_registers(HomePid pid, ThreadState& t) {
-    struct iovec io = {&t.regs, sizeof t.regs};
-    if (::ptrace(PTRACE_GETREGSET, pid.value, NT_PRSTATUS, &io) != 0) return fail_errno("registers of the process");
-    // A 32-bit process answers with its own, shorter set.
-    if (io.iov_len != sizeof t.regs || t.regs.cs != k64BitCode) return fail("it is a 32-bit program");
+Status capture_registers(ThreadState& t) {
+    if (!tracee::registers(t.tid, t.regs)) return fail_errno("registers of the process");
+    if (t.regs.cs != tracee::kCodeSegment64) return fail("it is a 32-bit program");
     t.regs.rax = 0;                         // what execve returns, were there anybody to return to
     t.regs.orig_rax = ~0ull;                // in no call: nothing to restart
-    if (::ptrace(kGetSignalMask, pid.value, sizeof t.blocked, &t.blocked) != 0) return fail_errno("signal mask");
+    if (!tracee::signal_mask(t.tid, t.blocked)) return fail_errno("signal mask");
     return {};
 }
 
-std::unexpected<Error> cannot_leave(const MapsEntry& e, std::string_view what) {
-    return fail(fmt::format("its memory at {:x}-{:x} ({}) is {}", e.start, e.end,
-                            e.path.empty() ? "anonymous" : e.path, what));
-}
-
 Result<RegionKind> kind_of(const MapsEntry& e) {
-    if (e.shared) return cannot_leave(e, "shared, which no new program has");
+    if (e.shared) return refusal_of(e, "is shared, which no new program has");
     if (e.path == "[stack]") return RegionKind::stack;
     if (e.is_vdso()) return RegionKind::vdso;
-    if (e.path.empty() || e.path == "[heap]" || e.path.starts_with("[anon:")) return RegionKind::anonymous;
+    if (e.is_anonymous()) return RegionKind::anonymous;
     if (e.inode != 0 && e.path.starts_with('/')) return RegionKind::file;
-    return cannot_leave(e, "of a kind not known to omxsup");
+    return refusal_of(e, "is of a kind not known to omxsup");
 }
 
-class Capture {
-public:
-    Capture(const ProcDir& process, const FileRegistrar& registrar, const FoundFiles& found, int memory_fd, const PageMap& pages)
-        : files_(process, registrar, found), own_(memory_fd, pages) {}
-
-    Status add(const MapsEntry& e) {
-        if (e.is_kernels_data()) return {};
-        auto kind = kind_of(e);
-        if (!kind) return std::unexpected(kind.error());
-        Region g{.start = e.start, .end = e.end, .prot = e.prot, .kind = *kind, .file = -1, .file_offset = 0};
-        return g.kind == RegionKind::file ? add_file(e, g) : add_memory(g);
+// The mapping of a file that cannot be opened becomes memory.
+Status capture_file(const MapsEntry& mapping, Region& region, MappedFiles& files, OwnPages& own) {
+    const auto use = OMX_VALUE(files.use(mapping));
+    if (use.index < 0) {
+        region.kind = RegionKind::anonymous;
+        return own.collect(region, -1, true);
     }
-
-    void finish(Image& image) {
-        image.regions = std::move(regions_);
-        image.files = files_.take_keys();
-        own_.store(image);
-    }
-
-private:
-    Status add_file(const MapsEntry& e, Region g) {
-        auto use = files_.use(e);
-        if (!use) return std::unexpected(use.error());
-        bool lost = use->index < 0;
-        if (lost) {
-            g.kind = RegionKind::anonymous;
-        } else {
-            g.file = use->index;
-            g.file_offset = e.offset;
-        }
-        regions_.push_back(g);
-        return own_.collect(g, use->fd < 0 && !lost ? OwnPages::kUnreadFile : use->fd, lost);
-    }
-
-    Status add_memory(const Region& g) {
-        regions_.push_back(g);
-        if (g.kind == RegionKind::vdso) return {};
-        return own_.collect(g, -1, false);
-    }
-
-    MappedFiles files_;
-    OwnPages own_;
-    std::vector<Region> regions_;
-};
+    region.file = use.index;
+    region.file_offset = mapping.offset;
+    return own.collect(region, use.fd < 0 ? OwnPages::kUnreadFile : use.fd, false);
+}
 
 Status capture_memory(const ProcDir& process, const FileRegistrar& registrar, const FoundFiles& found, Image& image) {
-    auto text = process.read_text("maps");
-    if (!text) return std::unexpected(text.error());
-    auto maps = parse_maps(*text);
-    if (!maps) return std::unexpected(maps.error());
-    auto memory = process.open_file("mem", O_RDONLY);
-    if (!memory) return std::unexpected(memory.error());
-    const PageMap pages(OMX_VALUE(process.open_file("pagemap", O_RDONLY)));
-
-    Capture capture(process, registrar, found, memory->get(), pages);
-    for (const auto& e : *maps) OMX_TRY(capture.add(e));
-    capture.finish(image);
-    for (const auto& e : *maps)
-        if (e.path == "[heap]") image.mm.brk = std::max(image.mm.brk, e.end);
+    const auto text = OMX_VALUE(process.read_text("maps"));
+    const auto maps = OMX_VALUE(parse_maps(text));
+    const auto memory = OMX_VALUE(process.open_file("mem", O_RDONLY));
+    auto pagemap = OMX_VALUE(process.open_file("pagemap", O_RDONLY));
+    const PageMap pages(std::move(pagemap));
+    MappedFiles files(process, registrar, found);
+    OwnPages own(memory.get(), pages);
+    for (const auto& mapping : maps) {
+        if (mapping.is_kernels_data()) continue;
+        auto& region = image.regions.emplace_back(region_of(mapping));
+        region.kind = OMX_VALUE(kind_of(mapping));
+        if (mapping.path == "[heap]") image.mm.brk = std::max(image.mm.brk, mapping.end);
+        if (region.kind == RegionKind::file)
+            OMX_TRY(capture_file(mapping, region, files, own));
+        else if (region.kind != RegionKind::vdso)
+            OMX_TRY(own.collect(region, -1, false));
+    }
+    image.files = files.take_keys();
+    own.store(image);
     return {};
 }
 
@@ -124,24 +85,7 @@ Status capture_status(const ProcDir& process, Image& image) {
     return {};
 }
 
-// prlimit is quicker than the text, but asks for more than a tracer's right when the process has changed its uid.
-bool ask_for_limits(HomePid pid, Image& image) {
-    auto& l = image.limits;
-    auto ask = [&](__rlimit_resource what, uint64_t& soft, uint64_t& hard) {
-        rlimit limit{};
-        bool told = ::prlimit(pid.value, what, nullptr, &limit) == 0;
-        soft = limit.rlim_cur, hard = limit.rlim_max;
-        return told;
-    };
-    uint64_t core = 0, hard = 0;
-    bool told = ask(RLIMIT_CORE, core, hard) && ask(RLIMIT_AS, l.as_soft, l.as_hard) && ask(RLIMIT_DATA, l.data_soft, l.data_hard) &&
-                ask(RLIMIT_STACK, l.stack_soft, l.stack_hard) && ask(RLIMIT_CPU, l.cpu_soft, l.cpu_hard);
-    image.core = core_limit(core);
-    return told;
-}
-
 Status capture_limits(const ProcDir& process, Image& image) {
-    if (ask_for_limits(process.pid(), image)) return {};
     auto text = process.read_text("limits");
     if (!text) return std::unexpected(text.error());
     auto core = core_limit(*text);
@@ -178,7 +122,7 @@ Result<Image> capture_exec(HomePid pid, const FileRegistrar& registrar, const Fo
     Image image;
     image.pid = pid;
     image.threads.emplace_back().tid = HomeTid(pid.value);
-    OMX_TRY(capture_registers(pid, image.threads[0]));
+    OMX_TRY(capture_registers(image.threads[0]));
     auto scheduling = scheduling_of(image.threads[0].tid);
     if (!scheduling) return std::unexpected(scheduling.error());
     image.threads[0].scheduling = std::move(*scheduling);

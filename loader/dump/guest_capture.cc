@@ -27,8 +27,7 @@ public:
 
     Status add(const MapsEntry& e) {
         if (e.is_vdso() || e.is_kernels_data()) return {};                 // this node's
-        Region g{.start = e.start, .end = e.end, .prot = e.prot, .kind = RegionKind::anonymous, .file = -1,
-                 .file_offset = 0, .traits = e.traits & trait::all};
+        auto g = region_of(e);
         bool everything = false;
         if (e.start == vdso_) g.kind = RegionKind::vdso;
         else if (is_islands(e)) everything = true;      // stays, out of use: a handler may return into it
@@ -36,18 +35,16 @@ public:
         else if (is_shared_anonymous(e)) add_shared(e, g), everything = true;
         else if (e.path == "[stack]") g.kind = RegionKind::stack;
         else if (e.path.starts_with("/memfd:") || (e.inode && find_(e.id()))) add_file(e, g);
-        else if (e.shared || (!e.path.empty() && e.path != "[heap]" && !e.path.starts_with("[anon:")))
+        else if (e.shared || !e.is_anonymous())
             return fail(fmt::format("its memory at {:x}-{:x} is of a kind not known to omxsup ({})", e.start, e.end,
                                     e.path));
         bool guard = g.traits & trait::guard;
         if (g.kind == RegionKind::anonymous && !everything && !guard && (e.traits & trait::watched))
             capture_.watched.push_back({g.start, g.end});
-        if (g.kind != RegionKind::vdso && g.kind != RegionKind::shared_file && !guard)
-            capture_.own.push_back({g.start, g.end, everything, g.kind == RegionKind::file});
         bool plain = g.kind == RegionKind::anonymous && !everything && (g.prot & PROT_WRITE) && (g.prot & PROT_READ);
         if (plain && !guard && !capture_.scratch) capture_.scratch = g.end - kScratchBytes;
         if (g.kind == RegionKind::stack) capture_.scratch = g.end - kScratchBytes;
-        capture_.image.regions.push_back(g);
+        capture_.add(g, g.kind, everything);
         if (e.path == "[heap]") capture_.image.mm.brk = std::max(capture_.image.mm.brk, e.end);
         return {};
     }

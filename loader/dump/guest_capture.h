@@ -2,10 +2,8 @@
 // business (contents of home's files lie in memfds, home's vDSO is a page of ours), and the image says it in home's
 // terms again.
 #pragma once
-#include "loader/os/address_gaps.h"
 #include "loader/dump/capture.h"
-#include "loader/image/image.h"
-#include "loader/pages/page_source.h"
+#include "loader/dump/captured_memory.h"
 #include <functional>
 
 namespace omx {
@@ -26,10 +24,8 @@ bool is_remote_memory(const MapsEntry&);
 // System V shared memory. Its inode is its number, which may be a memfd's, too: so there is a bit more for us.
 bool is_segment(const MapsEntry&);
 
-struct GuestCapture {
-    Image image;                       // all but threads, pending signals and the exact brk
-    std::vector<PageRange> own;        // where the process may have pages of its own
-    std::vector<AddressRange> watched; // as of a HomeCapture
+// Its image has all but threads, pending signals and the exact brk.
+struct GuestCapture : CapturedMemory {
     uint64_t scratch = 0;              // 64 bytes that the process may write to are here, for calls injected into it
 };
 

@@ -10,11 +10,10 @@
 #include <memory>
 #include <set>
 
-#include "loader/os/cpu_usage.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
-#include "loader/os/text_scan.h"
+#include "loader/procfs/descriptor_info.h"
 
 namespace omx {
 
@@ -69,16 +68,9 @@ Status holds_no_fanotify(HomePid pid) {
 }
 
 uint64_t signalfd_signals(HomePid pid) {
-    constexpr std::string_view kField = "sigmask:\t";
     uint64_t signals = 0;
-    for (const auto& [name, fd] : descriptors_by_name(HomeTid(pid.value))) {
-        if (name != "anon_inode:[signalfd]") continue;
-        auto info = read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid.value, fd));
-        auto at = info.find(kField);
-        uint64_t mask = 0;
-        if (at != std::string::npos && TextScan(std::string_view(info).substr(at + kField.size())).hex(mask))
-            signals |= mask;
-    }
+    for (const auto& [name, fd] : descriptors_by_name(HomeTid(pid.value)))
+        if (name == "anon_inode:[signalfd]") signals |= DescriptorInfo(pid, fd).number("sigmask", 16);
     return signals;
 }
 

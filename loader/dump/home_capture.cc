@@ -29,11 +29,6 @@ constexpr uint64_t kFetchedAhead = 128ull << 20;
 // Every call that is injected into a process runs from the vDSO. Without it the first one would be a fatal fault.
 constexpr std::string_view kNoVdso = "it has unmapped or disabled its vDSO, as valgrind does; start it with `omxsup run` instead";
 
-std::unexpected<Error> stays(const MapsEntry& e, std::string_view why) {
-    return fail(
-        fmt::format("its memory at {:x}-{:x} ({}) {}", e.start, e.end, e.path.empty() ? "anonymous" : e.path, why));
-}
-
 uint64_t size_of(int fd) {
     struct stat st;
     return fd >= 0 && cached_stat(fd, st) ? static_cast<uint64_t>(st.st_size) : 0;
@@ -49,9 +44,8 @@ public:
     Status add(const MapsEntry& e) {
         if (e.is_kernels_data()) return keep(e), Status{};
         if (e.is_vdso()) return add_vdso(e);
-        if (e.traits & trait::sealed) return stays(e, "is sealed");
-        Region g{.start = e.start, .end = e.end, .prot = e.prot, .kind = RegionKind::anonymous, .file = -1,
-                 .file_offset = 0, .traits = e.traits & trait::all};
+        if (e.traits & trait::sealed) return refusal_of(e, "is sealed");
+        auto g = region_of(e);
         if (e.start == ours_) return add(g, RegionKind::vdso);
         if (e.shared) return add_shared(e, g);
         if (e.inode != 0) return add_file(e, g);
@@ -82,10 +76,7 @@ private:
     }
 
     Status add(Region g, RegionKind kind, bool everything = false) {
-        g.kind = kind;
-        bool has_own = kind != RegionKind::vdso && kind != RegionKind::shared_file && !(g.traits & trait::guard);
-        if (has_own) capture_.own.push_back({g.start, g.end, everything, kind == RegionKind::file});
-        capture_.image.regions.push_back(g);
+        capture_.add(g, kind, everything);
         return {};
     }
 
@@ -94,8 +85,7 @@ private:
             keep(e);
             return add(g, RegionKind::stack);
         }
-        if (!e.path.empty() && e.path != "[heap]" && !e.path.starts_with("[anon:"))
-            return stays(e, "is of a kind not known to omxsup");
+        if (!e.is_anonymous()) return refusal_of(e, "is of a kind not known to omxsup");
         if (e.traits & trait::watched) capture_.watched.push_back({e.start, e.end});
         if (e.path == "[heap]") capture_.image.mm.brk = std::max(capture_.image.mm.brk, e.end);
         return add(g, RegionKind::anonymous);
@@ -105,7 +95,7 @@ private:
     Status add_file(const MapsEntry& e, Region g) {
         auto use = files_.use(e);
         if (!use) return std::unexpected(use.error());
-        if (use->index < 0 && e.end - e.start > kFetchedAhead) return stays(e, "is of a big file that can't be opened again");
+        if (use->index < 0 && e.end - e.start > kFetchedAhead) return refusal_of(e, "is of a big file that can't be opened again");
         if (use->index < 0 && ((e.prot & PROT_EXEC) || is_system_path(e.path) || e.path == "/dev/zero"))
             return add(g, RegionKind::anonymous, true);
         if (use->index < 0) {
@@ -161,9 +151,9 @@ private:
         if (is_shared_anonymous(e)) {
             if (becomes_remote(e)) return add_remote(g);
             auto other = everybody_else_.who_maps(e);
-            return other ? stays(e, fmt::format("is shared with process {}", other->value)) : add_memory_to_share(e, g);
+            return other ? refusal_of(e, fmt::format("is shared with process {}", other->value)) : add_memory_to_share(e, g);
         }
-        if (e.path.starts_with("/SYSV")) return stays(e, "is System V shared memory");
+        if (e.path.starts_with("/SYSV")) return refusal_of(e, "is System V shared memory");
         bool read_only = e.traits & trait::never_written;
         if (files_.is_served(e)) return add_served(e, g);
         if (!read_only && becomes_remote(e)) return add_remote(g);  // To find its file would take a search.
@@ -173,7 +163,7 @@ private:
         if (read_only && file && rules_.may_be_copied(file.get())) return add_steady(e, g);
         if (becomes_remote(e)) return add_remote(g);
         if (everybody_else_.have_no_part_in(e, process_, file.get())) return add_memory_to_share(e, g);
-        if (!file) return stays(e, "is shared, of something that can't be opened again");
+        if (!file) return refusal_of(e, "is shared, of something that can't be opened again");
         auto obstacle = everybody_else_.obstacle_to(files_.id_of(e), [&] { return rules_.why_not_exclusive(file.get()); });
         if (!obstacle.empty()) return may_be_remote(e) ? add_remote(g) : fail(obstacle);
         if (find_other(e, g)) capture_.common.push_back({others_.size() - 1, std::move(file), !read_only});
@@ -184,13 +174,13 @@ private:
     Status add_served(const MapsEntry& e, const Region& g) {
         if ((e.traits & trait::never_written) && files_.found(e) && files_.found(e)->is_steady) return add_steady(e, g);
         if (becomes_remote(e) || (may_be_remote(e) && everybody_else_.are_all_but_one())) return add_remote(g);
-        return stays(e, "is shared, of a file that a file server has");
+        return refusal_of(e, "is shared, of a file that a file server has");
     }
 
     Status add_steady(const MapsEntry& e, Region g) {
         auto use = files_.use(e);
         if (!use) return std::unexpected(use.error());
-        if (use->index < 0) return stays(e, "is shared, of a file that can't be opened again");
+        if (use->index < 0) return refusal_of(e, "is shared, of a file that can't be opened again");
         g.file = use->index, g.file_offset = e.offset;
         return add(g, RegionKind::shared_file);
     }
@@ -204,7 +194,7 @@ private:
         uint64_t bytes = our_vdso_bytes();
         auto& image = capture_.image;
         Region ours{.start = e.start - bytes, .end = e.start, .prot = PROT_READ | PROT_EXEC, .kind = RegionKind::vdso};
-        if (!image.regions.empty() && image.regions.back().end > ours.start) return stays(e, "leaves no room for ours");
+        if (!image.regions.empty() && image.regions.back().end > ours.start) return refusal_of(e, "leaves no room for ours");
         image.regions.push_back(ours);
         image.regions.push_back({.start = e.start, .end = e.end, .prot = PROT_READ | PROT_EXEC});
         image.storage = vdso_with_detours(own_vdso(), bytes);

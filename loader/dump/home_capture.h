@@ -1,11 +1,9 @@
 // Taking the image of a process that runs at home, wherever its threads stand, so that it can go on elsewhere. A new
 // program is another matter: it has hardly any memory of its own yet (capture.h).
 #pragma once
-#include "loader/os/address_gaps.h"
 #include "loader/dump/capture.h"
+#include "loader/dump/captured_memory.h"
 #include "loader/dump/common_files.h"
-#include "loader/image/image.h"
-#include "loader/pages/page_source.h"
 
 namespace omx {
 
@@ -20,10 +18,8 @@ struct CommonFile {
 // Memory that it shares with others and that has no file: its key, number `index`, is to get the inode that they all name it by.
 struct CommonMemory { size_t index = 0; FileId id; };
 
-struct HomeCapture {
-    Image image;                       // without threads, signal actions and the exact brk; nearly no contents
-    std::vector<PageRange> own;        // where the process may have pages of its own
-    std::vector<AddressRange> watched; // mappings of which a userfaultfd knows what has been written
+// Its image lacks threads, signal actions and the exact brk, and has nearly no contents.
+struct HomeCapture : CapturedMemory {
     std::vector<AddressRange> kept;    // stack and this machine's vDSO, which its deputy keeps
     uint64_t vdso = 0;                 // the latter's start
     std::vector<CommonFile> common;

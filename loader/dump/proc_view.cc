@@ -1,5 +1,6 @@
 #include "loader/dump/proc_view.h"
 #include "loader/os/text_scan.h"
+#include "protocol/base/words.h"
 #include <algorithm>
 #include <array>
 #include <fmt/ranges.h>
@@ -12,12 +13,6 @@ namespace {
 
 constexpr std::string_view kNames[] = {"maps", "smaps", "smaps_rollup", "numa_maps", "status", "stat", "statm",
                                        "cmdline", "environ", "wchan", "syscall", "mem", "pagemap", "clear_refs"};
-
-std::string_view take_line(std::string_view& text) {
-    auto line = text.substr(0, text.find('\n'));
-    text.remove_prefix(std::min(text.size(), line.size() + 1));
-    return line;
-}
 
 // ---- mappings ----
 
@@ -37,7 +32,7 @@ bool begins_block(std::string_view line) {
 std::vector<Block> blocks_of(std::string_view text) {
     std::vector<Block> blocks;
     while (!text.empty()) {
-        auto line = take_line(text);
+        auto line = take_until(text, '\n');
         if (begins_block(line)) {
             if (auto entry = parse_maps(line); entry && entry->size() == 1) blocks.push_back({entry->front(), {}});
         } else if (!blocks.empty()) {
@@ -197,7 +192,7 @@ using Lines = std::map<std::string_view, std::string_view>;
 Lines lines_of(std::string_view text) {
     Lines lines;
     while (!text.empty()) {
-        auto line = take_line(text);
+        auto line = take_until(text, '\n');
         lines.emplace(key_of_line(line), line);
     }
     return lines;
@@ -258,7 +253,7 @@ std::string status_at_home(std::string_view node, const HomeView& view) {
     auto nodes = lines_of(node);
     std::string out;
     for (auto text = view.text; !text.empty();) {
-        auto line = take_line(text);
+        auto line = take_until(text, '\n');
         auto rule = std::ranges::find(kStatus, key_of_line(line), &StatusRule::key);
         auto theirs = nodes.find(key_of_line(line));
         out += status_line(rule == std::end(kStatus) ? Rule::home : rule->rule, line,
@@ -271,7 +266,7 @@ std::string status_at_home(std::string_view node, const HomeView& view) {
 std::string status_in_homes_terms(std::string_view text, const Sizes& ours) {
     std::string out;
     while (!text.empty()) {
-        auto line = take_line(text);
+        auto line = take_until(text, '\n');
         auto key = key_of_line(line);
         uint64_t bytes = key == "VmSize" || key == "VmPeak" ? ours.all : key == "VmData" ? ours.data
                          : key == "VmLib"                     ? ours.code
@@ -375,7 +370,7 @@ std::string numa_in_homes_terms(std::string_view text, std::string_view maps, co
     auto blocks = blocks_of(maps);
     std::string out;
     while (!text.empty()) {
-        auto line = take_line(text);
+        auto line = take_until(text, '\n');
         uint64_t start = 0;
         TextScan(line).hex(start);
         auto b = std::ranges::find(blocks, start, [](const Block& block) { return block.entry.start; });
@@ -393,7 +388,7 @@ std::string numa_in_homes_terms(std::string_view text, std::string_view maps, co
 std::string numa_at_home(std::string_view node, const HomeView& view) {
     std::string out;
     while (!node.empty()) {
-        auto words = words_of(take_line(node));
+        auto words = words_of(take_until(node, '\n'));
         for (auto& word : words) {
             uint64_t device = 0, inode = 0;
             if (!word.starts_with("file=")) continue;

@@ -41,13 +41,19 @@ int32_t id_of(const CpuClock& clock) {
     return static_cast<int32_t>(~number << 3 | (clock.tid.value ? kOneThread : 0) | static_cast<uint32_t>(clock.counts));
 }
 
+Result<std::vector<CpuTimerState>> parse_timers(std::string_view text) {
+    std::vector<CpuTimerState> timers;
+    for (TextScan s(text); !s.rest().empty();)
+        if (!read_timer(s, timers.emplace_back())) return fail("its list of timers can't be read");
+    return timers;
+}
+
 Result<std::vector<CpuTimerState>> parse_cpu_timers(std::string_view text, HomePid pid, size_t threads, const TaskFinder& find) {
     // The clock is told as it was named. Who has said "this thread's" is not.
     constexpr HomeTid kWhoMadeIt(-1);
     std::vector<CpuTimerState> timers;
-    for (TextScan s(text); !s.rest().empty();) {
-        CpuTimerState timer;
-        if (!read_timer(s, timer)) return fail("its list of timers can't be read");
+    auto all = OMX_VALUE(parse_timers(text));
+    for (auto& timer : all) {
         auto clock = cpu_clock(timer.clock, pid, threads == 1 ? HomeTid(pid.value) : kWhoMadeIt, find);
         if (!clock) continue;
         if (clock->pid != pid) return fail("it has a timer of another process's CPU time");

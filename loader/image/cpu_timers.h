@@ -21,6 +21,8 @@ std::optional<CpuClock> cpu_clock(int32_t id, HomePid caller, HomeTid calling_th
 // The number that means it whoever asks.
 int32_t id_of(const CpuClock&);
 
+// All that timer_create has made, whatever their clocks.
+Result<std::vector<CpuTimerState>> parse_timers(std::string_view text);
 // Those that timer_create has made, as if none were set: what is left of them only the process can ask. Fails with the reason why
 // a node couldn't keep one. `threads`: how many it has.
 Result<std::vector<CpuTimerState>> parse_cpu_timers(std::string_view text, HomePid, size_t threads, const TaskFinder& = {});

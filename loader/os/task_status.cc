@@ -35,6 +35,12 @@ bool TaskStatus::has_filter_of_its_own() const {
 
 bool TaskStatus::has_ended() const { return state() == 0 || state() == 'Z' || state() == 'X'; }
 
+std::vector<HomePid> ancestors_of(HomePid pid) {
+    std::vector<HomePid> line;
+    for (pid = parent_of(pid); pid.value && !std::ranges::count(line, pid); pid = parent_of(pid)) line.push_back(pid);
+    return line;
+}
+
 std::vector<HomePid> all_processes() {
     std::vector<HomePid> all;
     std::error_code gone;

@@ -25,6 +25,8 @@ public:
     std::string_view field(std::string_view name) const { return field_in(text_, name); }
     std::optional<uint64_t> number(std::string_view name) const { return field_number(text_, name); }
     uint64_t mask(std::string_view name) const { return field_number(text_, name, 16).value_or(0); }
+    // 0 for a field that is missing.
+    HomePid pid(std::string_view name) const { return HomePid(static_cast<pid_t>(number(name).value_or(0))); }
     // Its id in our pid namespace, and then in each one down to its own.
     std::vector<pid_t> ids() const;
     // Signals that wait for it, its process's included.
@@ -36,6 +38,10 @@ private:
     std::string text_;
 };
 
+// 0 if there is none to be seen.
+inline HomePid parent_of(HomePid pid) { return TaskStatus(pid).pid("PPid"); }
+// The parent comes first.
+std::vector<HomePid> ancestors_of(HomePid);
 // All that there are on this machine.
 std::vector<HomePid> all_processes();
 // The threads that a process has at this moment; none if it has ended.

@@ -14,10 +14,8 @@ uint64_t least_limit() {
 }
 }  // namespace
 
-CoreLimit core_limit(uint64_t soft) { return {.soft = soft, .least = least_limit()}; }
-
 Result<CoreLimit> core_limit(std::string_view limits) {
-    auto core = core_limit(0);
+    CoreLimit core{.least = least_limit()};
     uint64_t hard = 0;
     OMX_TRY(parse_limit(limits, "Max core file size", core.soft, hard));
     return core;

@@ -16,7 +16,6 @@ struct CoreLimit {
 
 // By the text of /proc/PID/limits.
 Result<CoreLimit> core_limit(std::string_view limits);
-CoreLimit core_limit(uint64_t soft);
 
 // By its default action.
 bool leaves_core(int signal);

@@ -1,5 +1,6 @@
 // /proc/PID/maps, line by line.
 #include "loader/procfs/maps.h"
+#include "loader/os/mount_kinds.h"
 #include "loader/os/process_locks.h"
 #include "loader/image/image_check.h"
 #include "loader/procfs/page_map.h"
@@ -218,6 +219,17 @@ std::vector<MapsEntry> maps_of(HomePid pid) {
     for (auto tid : tasks_of(pid))
         if (entries = maps_of(tid); !entries.empty()) break;
     return entries;
+}
+
+static std::optional<FileId> id_by_cached_stat(const auto& file) {
+    struct stat facts{};
+    return cached_stat(file, facts) ? std::optional(FileId{facts.st_dev, facts.st_ino}) : std::nullopt;
+}
+
+std::optional<FileId> cached_id_of(int fd) { return id_by_cached_stat(fd); }
+
+std::optional<FileId> cached_id_of(HomeTid tid, int number) {
+    return id_by_cached_stat(fmt::format("/proc/{}/fd/{}", tid.value, number));
 }
 
 }  // namespace omx

@@ -3,6 +3,7 @@
 #include <sys/sysmacros.h>
 
 #include <compare>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -15,6 +16,9 @@ struct FileId {
     uint64_t device, inode;  // as stat says it
     auto operator<=>(const FileId&) const = default;
 };
+// As cached_stat finds it, so no file server is asked.
+std::optional<FileId> cached_id_of(int fd);
+std::optional<FileId> cached_id_of(HomeTid, int number);
 
 // One line of /proc/PID/maps.
 struct MapsEntry {
@@ -28,6 +32,8 @@ struct MapsEntry {
 
     // Two files may show the same numbers here (mapped_file_id.h).
     FileId id() const { return {makedev(dev_major, dev_minor), inode}; }
+    // The heap, or other memory that has no name of a file or of the kernel's.
+    bool is_anonymous() const { return path.empty() || path == "[heap]" || path.starts_with("[anon:"); }
     // What every kernel maps by itself, and means nothing elsewhere: its vDSO, and what that reads.
     bool is_vdso() const { return path == "[vdso]"; }
     bool is_kernels_data() const;

@@ -95,7 +95,8 @@ Status parse_limit(std::string_view text, std::string_view name, uint64_t& soft,
     return {};
 }
 
-Result<uint64_t> lockable_bytes(const ProcDir& process) {
+Result<uint64_t> lockable_bytes(HomePid pid) {
+    auto process = OMX_VALUE(ProcDir::open(pid));
     auto status = OMX_VALUE(process.read_text("status"));
     auto limits = OMX_VALUE(process.read_text("limits"));
     auto ids = OMX_VALUE(process.read_text("uid_map"));

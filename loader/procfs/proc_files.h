@@ -34,6 +34,6 @@ Result<MmFields> parse_stat(std::string_view text);
 // has changed its uid.
 Status parse_limit(std::string_view text, std::string_view name, uint64_t& soft, uint64_t& hard);
 // Its limit of locked memory; who is privileged has none.
-Result<uint64_t> lockable_bytes(const ProcDir&);
+Result<uint64_t> lockable_bytes(HomePid);
 
 }  // namespace omx

@@ -1,7 +1,10 @@
 #include <doctest/doctest.h>
+#include <fcntl.h>
 
 #include <filesystem>
 
+#include "loader/procfs/descriptor_info.h"
+#include "loader/procfs/maps.h"
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/pidfd.h"
 #include "protocol/base/unix_socket.h"
@@ -51,4 +54,32 @@ TEST_CASE("descriptor helpers: the peer of a watched descriptor sees its end at 
     REQUIRE((*loop)->run_once(0));
     watched.reset();
     CHECK(has_hung_up(ends->second.get()));
+}
+
+TEST_CASE("descriptor helpers: a descriptor's info has its flags, its offset and the locks of its open file") {
+    const auto file = make_memory_file("info", Bytes(200)).value();
+    struct flock range{.l_type = F_RDLCK, .l_whence = SEEK_SET, .l_start = 8, .l_len = 4};
+    REQUIRE(fcntl(file.get(), F_OFD_SETLK, &range) == 0);
+    const DescriptorInfo info(file.get());
+    CHECK((info.flags() & (O_ACCMODE | O_CLOEXEC)) == (O_RDWR | O_CLOEXEC));
+    CHECK(info.offset() == 200);
+    const auto locks = info.locks();
+    REQUIRE(locks.size() == 1);
+    CHECK(locks[0].is_of_open_file());
+    CHECK(!locks[0].is_exclusive);
+    CHECK(std::pair(locks[0].first, locks[0].last) == std::pair<int64_t, int64_t>(8, 11));
+    CHECK(DescriptorInfo(HomePid(getpid()), file.get()).text() == info.text());
+    CHECK(cached_id_of(HomeTid(getpid()), file.get()) == cached_id_of(file.get()).value());
+    CHECK(DescriptorInfo(-1).offset() == -1);
+    CHECK(!cached_id_of(-1));
+}
+
+TEST_CASE("descriptor helpers: a lock that is only awaited is not listed") {
+    const auto locks = locks_listed_in(
+        "1: POSIX  ADVISORY  WRITE 4711 fe:00:1234 0 EOF\n1: -> POSIX  ADVISORY  WRITE 4712 fe:00:1234 0 EOF\n");
+    REQUIRE(locks.size() == 1);
+    CHECK(locks[0].owner == 4711);
+    CHECK(locks[0].file == "fe:00:1234");
+    CHECK(locks[0].is_exclusive);
+    CHECK(locks[0].last == ListedLock::kEndOfFile);
 }

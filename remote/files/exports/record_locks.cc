@@ -1,11 +1,10 @@
 #include "remote/files/exports/record_locks.h"
+#include "loader/procfs/descriptor_info.h"
 
 #include <fcntl.h>
 #include <sys/mman.h>
 
 #include <algorithm>
-#include <fstream>
-#include <sstream>
 
 namespace omx {
 
@@ -23,18 +22,10 @@ struct HeldLocks {
     LockRanges read, write;
 };
 
-// A line is like "lock: 1: OFDLCK ADVISORY READ -1 00:2f:123 128 EOF".
 HeldLocks locks_of(int fd) {
     HeldLocks held;
-    std::ifstream lines(fmt::format("/proc/self/fdinfo/{}", fd));
-    for (std::string line; std::getline(lines, line);) {
-        std::istringstream words(line);
-        std::string label, unused, kind, type;
-        LockRange range;
-        if (!(words >> label >> unused >> kind >> unused >> type >> unused >> unused >> range.first)) continue;
-        if (!(words >> range.last)) range.last = INT64_MAX;
-        if (label == "lock:" && kind == "OFDLCK") (type == "READ" ? held.read : held.write).push_back(range);
-    }
+    for (const auto& lock : DescriptorInfo(fd).locks())
+        if (lock.kind == "OFDLCK") (lock.is_exclusive ? held.write : held.read).push_back({lock.first, lock.last});
     return held;
 }
 

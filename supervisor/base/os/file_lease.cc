@@ -1,9 +1,8 @@
 #include "supervisor/base/os/file_lease.h"
-
-#include <fmt/core.h>
+#include "loader/procfs/descriptor_info.h"
+#include "loader/procfs/maps.h"
 
 #include <algorithm>
-#include <fstream>
 
 namespace omx {
 
@@ -20,10 +19,8 @@ std::unique_ptr<FileLease> FileLease::take(int fd, int kind) {
 }
 
 bool FileLease::excludes_opens_of(const struct stat& file) {
-    return std::ranges::any_of(write_leases_, [&](int fd) {
-        struct stat leased{};
-        return fstat(fd, &leased) == 0 && leased.st_dev == file.st_dev && leased.st_ino == file.st_ino;
-    });
+    return std::ranges::any_of(write_leases_,
+                               [&](int fd) { return cached_id_of(fd) == FileId{file.st_dev, file.st_ino}; });
 }
 
 FileLease::~FileLease() {
@@ -42,10 +39,7 @@ bool FileLease::renew() {
 FileLease::State FileLease::state() const {
     if (fcntl(fd_.get(), F_GETLEASE) == kind_) return State::held;
     last_break_ = std::chrono::steady_clock::now();
-    std::ifstream facts(fmt::format("/proc/self/fdinfo/{}", fd_.get()));
-    for (std::string line; std::getline(facts, line);)
-        if (line.starts_with("lock:") && line.contains("BREAKING")) return State::breaking;
-    return State::expired;
+    return DescriptorInfo(fd_.get()).text().contains("BREAKING") ? State::breaking : State::expired;
 }
 
 }  // namespace omx

@@ -6,10 +6,9 @@
 
 #include <algorithm>
 #include <map>
-#include <sstream>
 
-#include "loader/os/cpu_usage.h"
 #include "loader/os/mount_kinds.h"
+#include "loader/procfs/descriptor_info.h"
 #include "protocol/files/requests.h"
 #include "supervisor/base/slow_io/file_threads.h"
 
@@ -35,9 +34,10 @@ std::shared_ptr<DirectlyUsedFile> DirectlyUsedFile::of_descriptor(HomePid pid, i
         copy = static_cast<int>(syscall(SYS_pidfd_getfd, threads.copy_of(pidfd).get(), number, 0));
         if (copy < 0 || !cached_stat(copy, file)) return;
         // lseek would wait for a call that has the offset locked.
-        std::istringstream info(read_proc_file(fmt::format("/proc/thread-self/fdinfo/{}", copy)));
+        const DescriptorInfo info(copy);
         facts = {{file.st_dev, file.st_ino}, file.st_uid, file.st_gid, fcntl(copy, F_GETFL)};
-        if (std::string key; !(info >> key >> facts.offset)) file.st_mode = 0;
+        facts.offset = info.offset();
+        if (info.text().empty()) file.st_mode = 0;
     });
     if (copy < 0) return nullptr;
     auto held = std::make_shared<DirectlyUsedFile>(pid, copy, facts);

@@ -7,6 +7,7 @@
 #include <filesystem>
 
 #include "loader/os/local_files.h"
+#include "protocol/base/words.h"
 
 namespace omx {
 namespace {
@@ -51,8 +52,7 @@ FileCallRow row_of_file_call(uint32_t nr) {
 }
 
 bool names_lock(std::string_view path) {
-    std::string name(path.substr(path.rfind('/') + 1));
-    std::ranges::transform(name, name.begin(), [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
+    const auto name = lower_case(path.substr(path.rfind('/') + 1));
     for (auto at = name.find("lock"); at != std::string::npos; at = name.find("lock", at + 1)) {
         bool is_block_or_clock = at > 0 && (name[at - 1] == 'b' || name[at - 1] == 'c') &&
                                  (at == 1 || !std::isalpha(static_cast<unsigned char>(name[at - 2])));

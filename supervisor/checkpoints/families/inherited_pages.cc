@@ -42,7 +42,7 @@ bool is_worth_keeping(HomePid pid, const Staging& staging, bool is_home_short) {
     if (present == 0) return true;  // They have not been moved yet.
     if (2 * shared <= present || has_address_limit(pid)) return false;
     if (!is_home_short) return true;
-    HomePid parent(static_cast<pid_t>(TaskStatus(pid).number("PPid").value_or(0)));
+    auto parent = parent_of(pid);
     return 2 * sample_sharing(parent, ranges_of(staging)).shared > present;
 }
 

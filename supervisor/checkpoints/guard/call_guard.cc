@@ -70,7 +70,7 @@ bool writes_own_memory(const DeputyProcess& p, const CallHead& call) {
 // child, as a compiler's driver does.
 bool CallGuard::is_file_of_waiting_parent(const Process& p, const struct stat& facts) {
     if (facts.st_size > 0) return false;
-    const auto* parent = table_.process(HomePid(static_cast<pid_t>(TaskStatus(p.pid).number("PPid").value_or(0))));
+    const auto* parent = table_.process(parent_of(p.pid));
     return parent && parent->threads.size() == 1 && parent->state.is_remote() &&
            temporary_files_.is_left_to(parent->pid,
                                        HomePid(static_cast<pid_t>(parent->ids.id_of(HomeTid(p.pid.value)))), facts);

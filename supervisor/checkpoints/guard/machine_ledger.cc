@@ -1,6 +1,6 @@
 #include "supervisor/checkpoints/guard/machine_ledger.h"
 
-#include "loader/os/cpu_usage.h"
+#include "protocol/base/descriptor_io.h"
 #include "supervisor/base/os/cache_directory.h"
 
 #include <fcntl.h>
@@ -39,8 +39,7 @@ std::string MachineLedger::default_path() {
     auto directory = cache_directory();
     if (directory.empty()) return {};
     make_cache_directory(directory);
-    auto boot = read_proc_file("/proc/sys/kernel/random/boot_id");
-    return fmt::format("{}/checkpoints-1-{}", directory, boot.substr(0, boot.find('\n')));
+    return fmt::format("{}/checkpoints-1-{}", directory, first_line("/proc/sys/kernel/random/boot_id"));
 }
 
 MachineLedger::~MachineLedger() {

@@ -29,15 +29,6 @@ bool is_deputy(HomePid pid) {
     return read_unless_locked(HomeTid(pid.value), "maps").contains(fmt::format("{:x}-", OMX_BLOB_BASE));
 }
 
-std::vector<Sleeper> ancestors_of(HomePid pid) {
-    std::vector<Sleeper> line;
-    while (true) {
-        pid = HomePid(static_cast<pid_t>(TaskStatus(pid).number("PPid").value_or(0)));
-        if (!pid.value || std::ranges::count(line, pid, &Sleeper::pid)) return line;
-        line.emplace_back(pid);
-    }
-}
-
 bool may_be_same_open_file(const FileHolder& ours, const FileHolder& holder) {
     auto compare = [ours, holder] {
         auto order = syscall(SYS_kcmp, ours.pid.value, holder.pid.value, KCMP_FILE, ours.fd, holder.fd);
@@ -54,7 +45,8 @@ bool Sleeper::has_run() const { return !switches_ || switches_if_asleep(pid_) !=
 
 // The ancestors come first, so that none can make another holder behind the scan without having run.
 FileSharers::Record FileSharers::search(const Question& question, HolderScan& scan) {
-    auto ancestors = question.allows_sleepers ? ancestors_of(question.owner) : std::vector<Sleeper>();
+    const auto line = question.allows_sleepers ? ancestors_of(question.owner) : std::vector<HomePid>();
+    const std::vector<Sleeper> ancestors(line.begin(), line.end());
     auto holders = scan.holders_of(question.copy);
     if (!holders) return {};
     Record found{.state = State::unshared};

@@ -12,6 +12,7 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
+#include "loader/procfs/descriptor_info.h"
 #include "supervisor/base/os/file_lease.h"
 #include "supervisor/base/os/spare_descriptors.h"
 #include "supervisor/base/slow_io/parcel.h"
@@ -23,16 +24,6 @@ namespace omx {
 namespace {
 
 bool can_write(int flags) { return (flags & O_ACCMODE) != O_RDONLY; }
-
-std::string descriptor_info(HomePid pid, int number) {
-    return read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid.value, number));
-}
-
-int flags_in(const std::string& info) {
-    constexpr std::string_view kLabel = "flags:";
-    auto at = info.find(kLabel);
-    return at == std::string::npos ? 0 : static_cast<int>(std::strtoul(&info.at(at + kLabel.size()), nullptr, 8));
-}
 
 // A main thread that has exited shows no descriptors, although the others have them.
 bool is_not_open(const UndoLog::Context& context, int number) {
@@ -74,7 +65,7 @@ UndoLog::Descriptor* UndoLog::look_up(const Context& context, int number) {
     if (copy) return &(known_[number] = describe(copy.get()));
     if (errno != kServed) return nullptr;
     auto& served = known_[number] = describe(path_of_descriptor(HomeTid(context.pid.value), number).get(), true);
-    served.flags = flags_in(descriptor_info(context.pid, number));
+    served.flags = DescriptorInfo(context.pid, number).flags();
     return &served;
 }
 
@@ -172,15 +163,15 @@ bool UndoLog::admit_close(const Context& context, int number, bool is_repeated) 
     if (descriptor.kind == Descriptor::Kind::other || (can_write(descriptor.flags) && !is_repeated)) return false;
     // The text that a reader of /proc is in the middle of belongs to the descriptor's number.
     if (descriptor.kind == Descriptor::Kind::proc_file) return false;
-    auto info = descriptor_info(context.pid, number);
-    if (info.empty() || info.contains("lock:") || kept_files_ >= FileChanges::kMostFiles ||
+    const DescriptorInfo info(context.pid, number);
+    if (info.text().empty() || !info.locks().empty() || kept_files_ >= FileChanges::kMostFiles ||
         !can_spare_descriptor(WantedFor::copy))
         return false;
     auto copy = get_descriptor(context.pidfd, context.pid, number);
     struct stat facts{};
     if (!copy || (is_repeated && (!cached_stat(copy.get(), facts) || (facts.st_mode & S_IXUSR)))) return false;
     kept_files_++;
-    originals_[number] = {std::move(copy), (flags_in(info) & O_CLOEXEC) != 0};
+    originals_[number] = {std::move(copy), (info.flags() & O_CLOEXEC) != 0};
     return true;
 }
 
@@ -376,8 +367,7 @@ bool UndoLog::expect_existing(HomeTid tid, const std::string& path, const struct
     if (changes_.find(existing.id)) return true;
     MountView mounts(tid);
     existing.path = find_local_file(path, mounts);
-    struct stat held{};
-    return fstat(existing.path.get(), &held) == 0 && FileId{held.st_dev, held.st_ino} == existing.id;
+    return cached_id_of(existing.path.get()) == existing.id;
 }
 
 bool UndoLog::expect_empty(const Context& context, HomeTid tid, std::string path) {

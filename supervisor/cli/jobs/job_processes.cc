@@ -14,10 +14,6 @@ UniqueFd pidfd_of(const KnownProcess& process) {
     return pidfd && process.is_alive() ? std::move(pidfd) : UniqueFd();
 }
 
-HomePid pid_in(const TaskStatus& status, std::string_view field) {
-    return HomePid(static_cast<pid_t>(status.number(field).value_or(0)));
-}
-
 }  // namespace
 
 void JobProcesses::add(const RunningJob& job, uint64_t asked) {
@@ -29,7 +25,7 @@ void JobProcesses::add(const RunningJob& job, uint64_t asked) {
                 members_.insert(key_of(process));
     for (const auto& [pid, row] : job.processes) {
         auto process = KnownProcess::of(pid);
-        if (process && (process->started < asked || pid_in(TaskStatus(pid), "TracerPid").value == row.supervisor))
+        if (process && (process->started < asked || TaskStatus(pid).pid("TracerPid").value == row.supervisor))
             members_.insert(key_of(*process));
     }
 }
@@ -43,7 +39,7 @@ std::vector<KnownProcess> JobProcesses::alive() {
     for (auto pid : all_processes()) {
         auto process = KnownProcess::of(pid);
         if (!process || std::ranges::binary_search(supervisors, pid.value)) continue;
-        auto parent = pid_in(TaskStatus(pid), "PPid");
+        auto parent = parent_of(pid);
         if (members_.contains(key_of(*process))) known.emplace_back(parent, *process);
         if (members_.contains(key_of(*process)) || !detached_.contains(key_of(*process)))
             children.emplace(parent, *process);

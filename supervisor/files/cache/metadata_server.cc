@@ -10,9 +10,9 @@
 #include <fstream>
 
 #include "loader/dump/original_files.h"
-#include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
+#include "loader/procfs/descriptor_info.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/metadata/container_paths.h"
 #include "protocol/syscalls/judges.h"
@@ -190,10 +190,10 @@ Bytes MetadataServer::describe_image_file(Thread& t, int number) {
     if (!view || !cached_stat(fmt::format("/proc/{}/fd/{}", t.tid.value, number), opened.facts) ||
         opened.facts.st_ino != view->pinned(opened.pin)->inode)
         return {};
-    auto info = read_proc_file(fmt::format("/proc/{}/fdinfo/{}", t.tid.value, number));
+    const DescriptorInfo info(t.tid, number);
     Bytes attachment;
-    if (sscanf(info.c_str(), "pos: %*d flags: %o", reinterpret_cast<unsigned*>(&opened.flags)) != 1) return {};
-    opened.flags &= ~O_CLOEXEC;
+    if (info.text().empty()) return {};
+    opened.flags = info.flags() & ~O_CLOEXEC;
     codec::append(attachment, opened);
     return attachment;
 }

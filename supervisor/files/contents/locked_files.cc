@@ -1,7 +1,9 @@
 #include "supervisor/files/contents/locked_files.h"
 #include "loader/dump/held_files.h"
 #include "loader/dump/original_files.h"
+#include "loader/os/cpu_usage.h"
 #include "loader/os/mount_kinds.h"
+#include "loader/procfs/descriptor_info.h"
 
 #include <fcntl.h>
 #include <fmt/core.h>
@@ -10,28 +12,16 @@
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
 
-#include <charconv>
 #include <filesystem>
-#include <fstream>
-#include <sstream>
 #include <vector>
 
 namespace omx {
 
 namespace {
-// "12: POSIX  ADVISORY  WRITE 4711 fe:00:1234567 0 EOF"; who waits for one has "->" behind the number. `label` is in front of that.
-void add_locked(const std::filesystem::path& text, std::string_view label, HomePid pid, std::set<uint64_t>& inodes) {
-    std::ifstream locks(text);
-    for (std::string line; std::getline(locks, line);) {
-        if (!line.starts_with(label)) continue;
-        std::istringstream words(line.substr(label.size()));
-        std::string number, kind, advisory, how, file;
-        pid_t owner = 0;
-        if (!(words >> number >> kind >> advisory >> how >> owner >> file) || kind != "POSIX" || owner != pid.value) continue;
-        uint64_t inode = 0;
-        auto at = file.rfind(':') + 1;
-        if (std::from_chars(file.data() + at, file.data() + file.size(), inode).ec == std::errc()) inodes.insert(inode);
-    }
+void add_locked(const std::filesystem::path& text, HomePid pid, std::set<uint64_t>& inodes) {
+    for (const auto& lock : locks_listed_in(read_proc_file(text)))
+        if (lock.kind == "POSIX" && lock.owner == pid.value)
+            inodes.insert(std::strtoull(&lock.file[lock.file.rfind(':') + 1], nullptr, 10));
 }
 
 // The server of a FUSE file keeps its locks, so /proc does not list them. It does not say reliably whose they are.
@@ -50,8 +40,8 @@ LockedFiles::LockedFiles(HomePid pid, HomeTid through) : through_(through) {
     std::vector<std::filesystem::path> texts;
     for (auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fdinfo", through.value), closed))
         if (texts.push_back(entry.path()); texts.size() > kMany) break;
-    if (closed || texts.size() > kMany) add_locked("/proc/locks", "", pid, inodes_);
-    else for (auto& text : texts) add_locked(text, "lock:", pid, inodes_);
+    if (closed || texts.size() > kMany) add_locked("/proc/locks", pid, inodes_);
+    else for (auto& text : texts) add_locked(text, pid, inodes_);
 }
 
 std::optional<int> LockedFiles::own_number(int file, bool to_write) const {

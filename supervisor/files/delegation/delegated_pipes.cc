@@ -6,8 +6,8 @@
 #include <filesystem>
 
 #include "loader/dump/held_files.h"
-#include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
+#include "loader/procfs/descriptor_info.h"
 #include "supervisor/process/open_files/kept_files.h"
 
 namespace omx {
@@ -21,8 +21,7 @@ bool is_in_epoll(HomePid pid, uint64_t inode) {
     auto descriptors = descriptors_by_name(HomeTid(pid.value));
     auto [first, end] = descriptors.equal_range("anon_inode:[eventpoll]");
     return std::any_of(first, end, [&](auto& each) {
-        return read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid.value, each.second))
-            .contains(fmt::format(" ino:{:x} ", inode));
+        return DescriptorInfo(pid, each.second).text().contains(fmt::format(" ino:{:x} ", inode));
     });
 }
 

@@ -48,7 +48,7 @@ CallHead as_call(int fd, const SetAttributes& change) {
 // A device must not get the mount's ioctl, so it is made only where the call may lead to a served file.
 bool may_use_export(DeputyThread& t, const HomeCall& call) {
     if (!opens(call.nr)) {
-        auto file = file_behind(t, static_cast<int>(call.guest[0]));
+        auto file = cached_id_of(t.tid, static_cast<int>(call.guest[0]));
         return file && is_export_mount(file->device);
     }
     bool has_directory = call.nr == SYS_openat || call.nr == SYS_openat2;
@@ -157,7 +157,8 @@ void DelegationServer::before_reply(Thread& t, const ActiveCall& active, const R
     if (reply.restart || !session_.is_up()) return;
     if (may_take_disk_space(call.nr, call.guest)) recall_files_without_room();
     if (call.nr == SYS_lseek) lease_renewed_ = std::chrono::steady_clock::now();
-    if (auto file = opens(call.nr) && !pipes_.empty() ? file_behind(t, reply.result) : std::nullopt)
+    if (auto file =
+            opens(call.nr) && !pipes_.empty() ? cached_id_of(t.tid, static_cast<int>(reply.result)) : std::nullopt)
         pipes_.on_opened(*file);
     if (!want || want.mapped().call != active.from.id || want.mapped().directory || reply.result < 0 ||
         entries_.size() >= kMaxDelegations)

@@ -2,7 +2,6 @@
 
 #include <sys/syscall.h>
 
-#include "loader/os/mount_kinds.h"
 #include "remote/files/delegation/descriptor_use.h"
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/process/records/migration_registry.h"
@@ -10,12 +9,6 @@
 #include "supervisor/process/tracing/deputy_injector.h"
 
 namespace omx {
-
-std::optional<FileId> file_behind(const DeputyThread& t, int64_t fd) {
-    struct stat file{};
-    if (!cached_stat(fmt::format("/proc/{}/fd/{}", t.tid.value, static_cast<int>(fd)), file)) return std::nullopt;
-    return FileId{file.st_dev, file.st_ino};
-}
 
 void LateWrites::note_failure(HomePid pid, FileId file, const std::string& path, int error) {
     report_.say(fmt::format("{} is incomplete: a write of process {} failed after it had returned: {}", path, pid.value,
@@ -32,7 +25,7 @@ int LateWrites::error_before(const Thread& t, const CallHead& call) {
     if (call.nr == SYS_execve || call.nr == SYS_execveat) return why_must_stay(t.process->pid).empty() ? 0 : EIO;
     bool writes = DescriptorUse::of(call.nr, call.args).kind == DescriptorUse::Kind::writes || call.nr == SYS_pwritev2;
     if (!writes && call.nr != SYS_fsync && call.nr != SYS_fdatasync && call.nr != SYS_close) return 0;
-    auto file = file_behind(t, static_cast<int>(call.args[0]));
+    auto file = cached_id_of(t.tid, static_cast<int>(call.args[0]));
     auto failure =
         std::ranges::find_if(failures_, [&](auto& each) { return each.pid == t.process->pid && each.file == file; });
     if (failure == failures_.end() || (std::exchange(failure->is_reported, true) && writes)) return 0;
@@ -67,7 +60,7 @@ bool LateWrites::closes_held_file(const Thread& t, const CallHead& call) const {
     if (call.nr == SYS_close_range)
         return std::ranges::any_of(held_files_, [&](auto& each) { return each.first == pid; });
     if (call.nr != SYS_close && call.nr != SYS_dup2 && call.nr != SYS_dup3) return false;
-    auto file = file_behind(t, static_cast<int>(call.args[call.nr == SYS_close ? 0 : 1]));
+    auto file = cached_id_of(t.tid, static_cast<int>(call.args[call.nr == SYS_close ? 0 : 1]));
     return file && held_files_.contains({pid, *file});
 }
 
@@ -79,7 +72,7 @@ bool LateWrites::holds_up(const Thread& t, View body) const {
     if (closes_held_file(t, *call)) return true;
     if (output_.holds([&](auto author) { return author.tid == t.tid; })) return true;
     if (DescriptorUse::of(call->nr, call->args).kind != DescriptorUse::Kind::writes) return false;
-    auto file = file_behind(t, static_cast<int>(call->args[0]));
+    auto file = cached_id_of(t.tid, static_cast<int>(call->args[0]));
     return file && output_.holds(*file);
 }
 

@@ -63,6 +63,4 @@ private:
     std::map<HomePid, std::pair<FrameType, Bytes>> deferred_;
 };
 
-std::optional<FileId> file_behind(const DeputyThread&, int64_t fd);
-
 }  // namespace omx

@@ -29,8 +29,7 @@ namespace omx {
 
 // The memory is the node's, the right to lock it the process's here, whatever it has lowered or given up by now.
 void DeputyMappings::say_what_it_may_lock(Thread& t, const CallHead& head, const CallOrigin& from) {
-    auto dir = ProcDir::open(HomePid(t.tid.value));
-    auto bytes = dir ? lockable_bytes(*dir) : std::unexpected(dir.error());
+    auto bytes = lockable_bytes(HomePid(t.tid.value));
     if (!bytes) return answer_without_deputy(head, from, {.result = -EAGAIN});
     auto active = call_without_buffers(head, from);
     if (setup_.trace_file) active.text = fmt::format("{}(…)", call_name(head.nr));

@@ -191,11 +191,10 @@ static bool interrupts_nothing(const DeputyThread& t) {
     user_regs_struct regs;
     if (!t.call.is_at_home() || t.long_write || t.sleeps_here || !vdsos || !tracee::registers(t.tid, regs)) return false;
     if (t.process->tripwires && t.process->tripwires->has_check_at(regs.rip)) return false;
-    constexpr uint64_t kCodeSegment64 = 0x33;
     auto result = static_cast<int64_t>(regs.rax);
     bool has_ended = regs.orig_rax == SYS_wait4 ? result >= 0
                                                 : (regs.orig_rax == SYS_rt_sigprocmask || regs.orig_rax == SYS_read) && result == 0;
-    return has_ended && regs.cs == kCodeSegment64 && (regs.rip < vdsos->ours.start || regs.rip >= vdsos->ours.end);
+    return has_ended && regs.cs == tracee::kCodeSegment64 && (regs.rip < vdsos->ours.start || regs.rip >= vdsos->ours.end);
 }
 
 void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {

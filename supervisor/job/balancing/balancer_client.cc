@@ -53,11 +53,10 @@ void BalancerClient::add_pipes(const Report& report, ReportDetails& details) {
     auto known = std::exchange(pipes_, {});
     for (size_t i = 0; i < report.processes.size(); i++) {
         HomePid pid(report.processes[i].pid);
-        auto parent = [pid] { return HomePid(static_cast<pid_t>(TaskStatus(pid).number("PPid").value_or(0))); };
         std::pair key(pid.value, report.processes[i].program);
         auto found = known.find(key);
         details.processes.at(i).pipes = pipes_[key] =
-            found == known.end() ? stage_pipes_of(pid, parent()) : found->second;
+            found == known.end() ? stage_pipes_of(pid, parent_of(pid)) : found->second;
     }
 }
 

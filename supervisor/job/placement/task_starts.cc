@@ -21,20 +21,18 @@ namespace {
 constexpr double kNoticeAgainS = 600;
 constexpr uint64_t kStopSignals = bit(SIGSTOP) | bit(SIGTSTP) | bit(SIGTTIN) | bit(SIGTTOU);
 
-HomePid parent_in(const TaskStatus& status) { return HomePid(static_cast<pid_t>(status.number("PPid").value_or(0))); }
-
 // A held process takes no signal. ^Z must not empty the queue, but a shell waits for its own commands to stop.
 bool has_urgent_signal(HomePid pid, const TaskStatus& status) {
     auto can_wait =
         status.mask("SigBlk") | status.mask("SigIgn") | bit(SIGCONT) | bit(SIGCHLD) | bit(SIGWINCH) | bit(SIGURG);
-    if (getpgid(pid.value) == getpgid(parent_in(status).value)) can_wait |= kStopSignals;
+    if (getpgid(pid.value) == getpgid(status.pid("PPid").value)) can_wait |= kStopSignals;
     return (status.pending() & ~can_wait) != 0;
 }
 
 // A parent that still runs may be waiting for it to stop.
 bool is_suspended(const TaskStatus& status) {
     if (!(status.pending() & kStopSignals & ~status.mask("SigBlk") & ~status.mask("SigIgn"))) return false;
-    auto state = TaskStatus(parent_in(status)).state();
+    auto state = TaskStatus(status.pid("PPid")).state();
     return state == 't' || state == 'T';
 }
 

@@ -17,8 +17,6 @@ namespace {
 // For whom nothing moves on its way home: it may be in a call that can't be left, and wait there for who wants to debug it.
 constexpr std::chrono::seconds kPatience{3};
 
-HomePid parent_of(HomePid pid) { return HomePid(static_cast<pid_t>(TaskStatus(pid).number("PPid").value_or(0))); }
-
 // Upwards: of /proc's list of children some may be missing while others end (proc(5)).
 bool descends_from(HomePid pid, HomePid ancestor) {
     while (pid.value > 1 && pid != ancestor) pid = parent_of(pid);

@@ -42,13 +42,12 @@ bool starts_program(const Purpose& purpose) {
 
 // For a process whose threads are stopped. Returns the system call instruction at which they can wait.
 Result<uint64_t> parking_site(const DeputyProcess& p) {
-    constexpr uint64_t kCodeSegment64 = 0x33;
     if (TaskStatus(p.pid).has_filter_of_its_own()) return fail("it has a system call filter");
     if (tracee::is_closed(HomeTid(p.pid.value))) return fail("no other supervisor could trace it");
     for (const auto& [tid, t] : p.threads) {
         user_regs_struct regs{};
         if (!tracee::registers(tid, regs)) return fail(kEndsOrExecutes);
-        if (regs.cs != kCodeSegment64) return fail("it runs 32-bit code");
+        if (regs.cs != tracee::kCodeSegment64) return fail("it runs 32-bit code");
         if (tracee::intercepts_own_calls(tid))
             return fail("it intercepts its own system calls (syscall user dispatch)");
     }

@@ -25,12 +25,11 @@ struct Abi {
     uint32_t execve, prctl;
 };
 constexpr Abi k64Bit{8, "\x0f\x05", SYS_execve, SYS_prctl}, k32Bit{4, "\xcd\x80", 11, 172};
-constexpr uint64_t k64BitCode = 0x33;  // the kernel's user code segment in long mode
 
-const Abi& abi_of(const user_regs_struct& r) { return r.cs == k64BitCode ? k64Bit : k32Bit; }
+const Abi& abi_of(const user_regs_struct& r) { return r.cs == tracee::kCodeSegment64 ? k64Bit : k32Bit; }
 
 void set_arguments(user_regs_struct& r, uint64_t a, uint64_t b, uint64_t c) {
-    if (r.cs == k64BitCode)
+    if (r.cs == tracee::kCodeSegment64)
         r.rdi = a, r.rsi = b, r.rdx = c;
     else
         r.rbx = a, r.rcx = b, r.rdx = c;

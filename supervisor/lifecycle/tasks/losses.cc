@@ -1,11 +1,8 @@
 #include "supervisor/lifecycle/tasks/losses.h"
 
-#include <sys/stat.h>
-
 #include <csignal>
 
 #include "loader/os/cpu_usage.h"
-#include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/slow_io/job_outputs.h"
@@ -20,15 +17,12 @@ namespace omx {
 namespace {
 
 bool is_stderr_of(const DeputyProcess& p, int fd) {
-    struct stat file{};
-    if (!cached_stat(fd, file)) return false;
-    auto ours = packed_file(fd).value_or(FileId{file.st_dev, file.st_ino});
+    const auto file = cached_id_of(fd);
+    if (!file) return false;
+    const auto ours = packed_file(fd).value_or(*file);
     // A main thread that has exited has no descriptors.
-    return std::ranges::any_of(p.threads, [&](const auto& thread) {
-        struct stat its{};
-        return cached_stat(fmt::format("/proc/{}/fd/2", thread.first.value), its) &&
-               FileId{its.st_dev, its.st_ino} == ours;
-    });
+    return std::ranges::any_of(p.threads,
+                               [&](const auto& each) { return cached_id_of(each.first, STDERR_FILENO) == ours; });
 }
 
 std::string advice_about(const SaveSchedule& saves) {

@@ -118,8 +118,8 @@ std::optional<pid_t> supervisor_of(HomePid pid) {
 
 std::optional<pid_t> job_of(HomePid pid) {
     if (auto tracer = supervisor_of(pid)) return tracer;
-    std::vector<HomePid> line{pid};                // of its ancestors
-    while (auto parent = TaskStatus(line.back()).number("PPid").value_or(0)) line.emplace_back(static_cast<pid_t>(parent));
+    auto line = ancestors_of(pid);
+    line.insert(line.begin(), pid);
     std::optional<pid_t> silent;
     for (auto supervisor : find_supervisors(line)) {
         auto peer = reach_supervisor(supervisor);

@@ -67,7 +67,7 @@ std::vector<HomePid> OutgoingMigration::who_leaves_with(HomePid pid, bool is_new
     auto all = who_travels_with(pid, mappings);
     // The child of a vfork has all of its parent's, until it executes: that one can't come to rest before, nor needs it then.
     auto has_its_parents = [&](HomePid other) {
-        HomePid parent(static_cast<pid_t>(TaskStatus(other).number("PPid").value_or(0)));
+        auto parent = parent_of(other);
         return std::ranges::find(all, parent) != all.end() && have_one(KCMP_VM, other, parent);
     };
     auto is_borrowed = [&](HomePid other) { return other != pid && (have_one(KCMP_VM, pid, other) || has_its_parents(other)); };

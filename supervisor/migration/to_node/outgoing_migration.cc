@@ -77,18 +77,13 @@ struct Asked {
 };
 constexpr int kHandlerReadsClock = ETIME;         // the code of that error
 constexpr size_t kQueueBytes = 4 << 20;
-constexpr uint64_t kUnregisterRseq = 1, k64BitCode = 0x33;
+constexpr uint64_t kUnregisterRseq = 1;
 
 bool asks_for(int signal) { return signal != SIGKILL && signal != SIGSTOP; }
 
 bool has_own_tables(HomePid pid, HomeTid tid) {
     auto differs = [&](int what) { return syscall(SYS_kcmp, pid.value, tid.value, what, 0, 0) > 0; };
     return tid.value != pid.value && !TaskStatus(pid).has_ended() && (differs(KCMP_FS) || differs(KCMP_FILES));
-}
-
-uint64_t lockable_bytes_of(HomePid pid) {
-    auto process = ProcDir::open(pid);
-    return process ? lockable_bytes(*process).value_or(0) : 0;
 }
 }  // namespace
 
@@ -97,7 +92,7 @@ Status may_leave(HomePid pid, bool is_deputy) {
     TaskStatus status(pid);
     if (status.has_filter_of_its_own()) return fail("it has a system call filter");
     if (int* word = nullptr; prctl(PR_GET_TID_ADDRESS, &word) < 0) return fail("this kernel lacks CONFIG_CHECKPOINT_RESTORE");
-    if (auto locked = status.number("VmLck").value_or(0) << 10; locked && locked > lockable_bytes_of(pid))
+    if (auto locked = status.number("VmLck").value_or(0) << 10; locked && locked > lockable_bytes(pid).value_or(0))
         return fail("it has more locked memory than it may lock again");
     // The int3s of a new deputy would unblock it and let it through. A deputy's own int3 is pending for a moment, and never blocked.
     auto pending = status.mask("ShdPnd") | (status.mask("SigPnd") & (is_deputy ? status.mask("SigBlk") : ~uint64_t{0}));
@@ -155,7 +150,7 @@ Status OutgoingMigration::take_image(Process& p) {
     for (auto tid : tids) {
         auto s = read_thread(tid);
         OMX_TRY(remote_window::robust_word_of(tid, image));
-        if (s.regs.cs != k64BitCode) return fail("it runs 32-bit code");
+        if (s.regs.cs != tracee::kCodeSegment64) return fail("it runs 32-bit code");
         if (auto woken = woken_from_write(p.pid, s.regs, memory); woken && can_begin_anew(*woken)) s.regs = begun_anew(*woken);
         note_wait_before_leaving(*table_.thread(tid), s.regs, memory, [&] { return slept(*table_.thread(tid)); });
         auto left = left_of_sleep(table_.thread(tid)->sleeps_here, s.regs, moment);
@@ -181,7 +176,7 @@ Status OutgoingMigration::take_image(Process& p) {
 Status OutgoingMigration::is_alone(Process& p) {
     auto others = p.departure->neighbours;
     for (auto& [pid, other] : table_.processes()) others.push_back(pid);
-    for (auto parent : {p.pid, HomePid(static_cast<pid_t>(TaskStatus(p.pid).number("PPid").value_or(0)))})
+    for (auto parent : {p.pid, parent_of(p.pid)})
         std::ranges::copy(children_of(parent), std::back_inserter(others));
     for (auto other : others) {
         if (have_one(KCMP_VM, p.pid, other))

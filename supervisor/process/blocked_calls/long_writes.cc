@@ -10,9 +10,8 @@
 
 #include "loader/image/image_check.h"
 #include "loader/image/thread_state.h"
-#include "loader/os/cpu_usage.h"
 #include "loader/os/mount_kinds.h"
-#include "loader/os/proc_fields.h"
+#include "loader/procfs/descriptor_info.h"
 #include "supervisor/process/blocked_calls/divisible_calls.h"
 #include "supervisor/process/blocked_calls/socket_waits.h"
 
@@ -28,8 +27,8 @@ bool takes_all(HomePid pid, int number, bool reads) {
     if (reads) return S_ISCHR(file.st_mode) && major(file.st_rdev) == kMemoryDevices;
     if (!S_ISFIFO(file.st_mode) && !S_ISSOCK(file.st_mode) && !S_ISCHR(file.st_mode)) return false;
     if (S_ISSOCK(file.st_mode) && !is_whole_stream(pid, number)) return false;
-    auto flags = field_number(read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid.value, number)), "flags", 8);
-    return flags && !(*flags & O_NONBLOCK);
+    const DescriptorInfo info(pid, number);
+    return !info.text().empty() && !(info.flags() & O_NONBLOCK);
 }
 
 std::vector<iovec> pieces_at(uint64_t address, uint64_t count, ProcessMemory& memory) {

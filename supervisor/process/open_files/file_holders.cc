@@ -7,7 +7,6 @@
 
 #include "loader/dump/held_files.h"
 #include "loader/os/local_files.h"
-#include "loader/os/mount_kinds.h"
 #include "loader/os/process_locks.h"
 #include "loader/procfs/mapped_file_id.h"
 #include "supervisor/process/parasite/slot.h"
@@ -28,9 +27,7 @@ bool has_descriptor_of(HomeTid tid, int fd) {
     if (fstat(fd, &ours) < 0) return false;
     auto is_ours = [tid, ours, name = link_of_descriptor(fd)](const auto& each) {
         if (ours.st_nlink > 0 ? each.first != name : !each.first.ends_with(" (deleted)")) return false;
-        struct stat theirs{};
-        return cached_stat(fmt::format("/proc/{}/fd/{}", tid.value, each.second), theirs) &&
-               theirs.st_ino == ours.st_ino && theirs.st_dev == ours.st_dev;
+        return cached_id_of(tid, each.second) == FileId{ours.st_dev, ours.st_ino};
     };
     auto has_it = [=] { return std::ranges::any_of(descriptors_by_name(tid), is_ours); };
     return find_unless_locked(tid, has_it).value_or(false);

@@ -68,7 +68,7 @@ void MpiPrograms::set_up_launch(DeputyProcess& p) {
 
 void MpiPrograms::tell_if_ranks_stay_home(const DeputyProcess& p) {
     if (!p.steering.is_wide || !p.balanced) return;
-    const HomePid parent(static_cast<pid_t>(TaskStatus(p.pid).number("PPid").value_or(0)));
+    const auto parent = parent_of(p.pid);
     if (parent == last_launcher_ || !starts_ranks(program_of(parent))) return;
     const auto of_open_mpi = variable_of(p.pid, "OMPI_COMM_WORLD_LOCAL_SIZE");
     const auto ranks = of_open_mpi.empty() ? variable_of(p.pid, "MPI_LOCALNRANKS") : of_open_mpi;

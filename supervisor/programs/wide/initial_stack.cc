@@ -102,9 +102,8 @@ std::optional<uint64_t> InitialStack::write(GuestMemory& memory) const {
 }
 
 std::optional<InitialStack> changeable_stack_of(HomeTid tid, GuestMemory& memory) {
-    constexpr uint64_t kCodeSegment64 = 0x33;
     user_regs_struct regs{};
-    if (!tracee::registers(tid, regs) || regs.cs != kCodeSegment64) return std::nullopt;
+    if (!tracee::registers(tid, regs) || regs.cs != tracee::kCodeSegment64) return std::nullopt;
     auto stack = InitialStack::read(memory, regs.rsp);
     if (stack && stack->auxiliary(AT_SECURE)) stack.reset();
     return stack;

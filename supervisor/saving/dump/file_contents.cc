@@ -12,7 +12,6 @@
 #include "loader/dump/mapped_files.h"
 #include "loader/image/image_check.h"
 #include "loader/os/access_time.h"
-#include "loader/pages/page_source.h"
 #include "protocol/base/stderr.h"
 #include "supervisor/saving/file/file_digests.h"
 
@@ -45,19 +44,21 @@ Status store_file(int fd, const Ranges& ranges, uint64_t file_bytes, PageRuns& r
     return {};
 }
 
-Status store_window(HomeTid tid, AddressRange range, uint64_t offset, PageRuns& runs, SaveWriter& writer,
-                    TransferMeter& meter) {
-    auto source = PageSource::open(tid, {{range.start, range.end, true}});
-    if (!source) return std::unexpected(source.error());
+}  // namespace
+
+Status store_memory(HomeTid tid, const std::vector<PageRange>& ranges, uint64_t origin, PageRuns& runs,
+                    SaveWriter& writer, TransferMeter& meter) {
+    using enum SaveWriter::Zeroes;
+    auto source = OMX_VALUE(PageSource::open(tid, ranges));
     for (;;) {
-        auto run = source->next(kReadBytes);
-        if (!run || !*run) return run ? Status() : std::unexpected(run.error());
-        OMX_TRY(writer.add(runs, offset + ((*run)->address - range.start), (*run)->bytes, SaveWriter::Zeroes::skipped));
-        OMX_TRY(meter.add((*run)->bytes.size()));
+        const auto run = OMX_VALUE(source.next(kReadBytes));
+        if (!run) return {};
+        if (run->bytes.empty()) continue;
+        const bool is_of_file = std::ranges::upper_bound(ranges, run->address, {}, &PageRange::end)->of_file;
+        OMX_TRY(writer.add(runs, run->address - origin, run->bytes, is_of_file ? kept : skipped));
+        OMX_TRY(meter.add(run->bytes.size()));
     }
 }
-
-}  // namespace
 
 bool is_name_service_cache(std::string_view path) {
     return lies_below(path, {"/var/lib/sss/mc/", "/var/cache/nscd/", "/var/db/nscd/", "/var/lib/nscd/", "/run/nscd/"});
@@ -186,8 +187,8 @@ Status FileContents::write(SaveWriter& writer, TransferMeter& meter) {
             for (auto [offset, bytes, address, tid] : source.windows) {
                 auto skipped = std::min(bytes, done - std::min(done, offset));
                 if (skipped < bytes)
-                    OMX_TRY(store_window(tid, {address + skipped, address + bytes}, offset + skipped, file.pages,
-                                         writer, meter));
+                    OMX_TRY(store_memory(tid, {{address + skipped, address + bytes, true}}, address - offset,
+                                         file.pages, writer, meter));
                 done = std::max(done, offset + bytes);
             }
         }

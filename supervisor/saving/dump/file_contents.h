@@ -4,6 +4,7 @@
 #include <map>
 
 #include "loader/os/address_ranges.h"
+#include "loader/pages/page_source.h"
 #include "loader/procfs/mapped_file_id.h"
 #include "loader/procfs/maps.h"
 #include "supervisor/saving/dump/outside_holders.h"
@@ -16,6 +17,10 @@ inline bool is_monitoring_file(std::string_view path) { return path.starts_with(
 
 // Of sssd or nscd. Each boot may renew it, and a client notices by itself that its copy is out of date.
 bool is_name_service_cache(std::string_view path);
+
+// Stores the process's own pages in these ranges. Each has the place in `runs` that is its distance from `origin`.
+Status store_memory(HomeTid, const std::vector<PageRange>&, uint64_t origin, PageRuns& runs, SaveWriter&,
+                    TransferMeter&);
 
 class FileContents {
 public:

@@ -52,11 +52,6 @@ std::string other_name_of(const MapsEntry& mapping, OutsideHolders& outside) {
     return mapping.path;
 }
 
-std::unexpected<Error> refusal_of(const MapsEntry& mapping, std::string_view why) {
-    return fail(fmt::format("its memory at {:x}-{:x} ({}) {}", mapping.start, mapping.end,
-                            mapping.path.empty() ? "anonymous" : printable(mapping.path), why));
-}
-
 }  // namespace
 
 Status check_mapping(const MapsEntry& mapping, bool includes_secrets) {
@@ -65,18 +60,17 @@ Status check_mapping(const MapsEntry& mapping, bool includes_secrets) {
 }
 
 void MemoryDump::add_region(Region region, RegionKind kind, std::optional<uint32_t> object, bool is_read_whole) {
-    region.kind = kind;
     if (object) {
-        auto file = std::ranges::find(image_.files, *object, &FileKey::handle);
-        region.file = static_cast<int32_t>(file - image_.files.begin());
-        if (file == image_.files.end()) image_.files.push_back({.handle = *object});
+        auto file = std::ranges::find(memory_.image.files, *object, &FileKey::handle);
+        region.file = static_cast<int32_t>(file - memory_.image.files.begin());
+        if (file == memory_.image.files.end()) memory_.image.files.push_back({.handle = *object});
     } else {
         region.file_offset = 0;
     }
-    bool is_private = kind == RegionKind::anonymous || kind == RegionKind::stack || kind == RegionKind::file;
-    if (is_private && !(region.traits & trait::guard))
-        own_.push_back({region.start, region.end, is_read_whole, kind == RegionKind::file});
-    image_.regions.push_back(region);
+    // The pages of shared memory are stored with its object.
+    region.kind = kind;
+    if (kind == RegionKind::shared_anonymous) return memory_.image.regions.push_back(region);
+    memory_.add(region, kind, is_read_whole);
 }
 
 Status MemoryDump::add(MapsEntry mapping, Region region, HomeTid tid, bool is_code, FileContents& files,
@@ -120,8 +114,8 @@ Result<MemoryDump> MemoryDump::plan(SavedProcess& process, const Ranges& holes, 
     auto maps = directory ? read_smaps(*directory) : std::unexpected(directory.error());
     if (!maps) return std::unexpected(maps.error());
     MemoryDump dump;
-    dump.image_ = std::move(*image), dump.holes_ = holes;
-    const auto ours = dump.image_.regions.front();
+    dump.memory_.image = std::move(*image), dump.holes_ = holes;
+    const auto ours = dump.memory_.image.regions.front();
     Vdsos vdsos{.ours = {ours.start, ours.end}};
     std::set<FileId> code;
     for (const auto& mapping : *maps)
@@ -131,7 +125,7 @@ Result<MemoryDump> MemoryDump::plan(SavedProcess& process, const Ranges& holes, 
         // A process that has never been away has pointers into this kernel's vDSO, so a copy leads to ours.
         if (mapping.is_vdso() && mapping.start == ours.end) {
             dump.vdso_copy_at_ = mapping.start;
-            dump.image_.regions.push_back({mapping.start, mapping.end, PROT_READ | PROT_EXEC});
+            dump.memory_.image.regions.push_back({mapping.start, mapping.end, PROT_READ | PROT_EXEC});
         }
         if (mapping.is_kernels_data() || mapping.is_vdso()) continue;
         for (auto [start, end] : without({{mapping.start, mapping.end}}, {vdsos.ours})) {
@@ -141,29 +135,16 @@ Result<MemoryDump> MemoryDump::plan(SavedProcess& process, const Ranges& holes, 
                 return refusal_of(mapping, added.error().what);
         }
     }
-    std::ranges::sort(dump.image_.regions, {}, &Region::start);
-    OMX_TRY(check_image(dump.image_));
-    if (has_handler_over(HomePid(tid.value), dump.image_, {.machines = vdsos.machines}))
+    std::ranges::sort(dump.memory_.image.regions, {}, &Region::start);
+    OMX_TRY(check_image(dump.memory_.image));
+    if (has_handler_over(HomePid(tid.value), dump.memory_.image, {.machines = vdsos.machines}))
         return fail_for_now("a signal's handler has interrupted it while it read a clock");
-    process.image = to_bytes(dump.image_);
+    process.image = to_bytes(dump.memory_.image);
     return dump;
 }
 
 Status MemoryDump::write(SavedProcess& process, SaveWriter& writer, TransferMeter& meter) const {
-    constexpr size_t kRunBytes = 1 << 18;
-    auto source = PageSource::open(HomeTid(process.home_pid), own_);
-    if (!source) return std::unexpected(source.error());
-    for (;;) {
-        auto run = source->next(kRunBytes);
-        if (!run) return std::unexpected(run.error());
-        if (!*run) break;
-        auto [address, pages] = **run;
-        if (pages.empty()) continue;
-        bool is_of_file = std::ranges::upper_bound(own_, address, {}, &PageRange::end)->of_file;
-        OMX_TRY(writer.add(process.pages, address, pages,
-                           is_of_file ? SaveWriter::Zeroes::kept : SaveWriter::Zeroes::skipped));
-        OMX_TRY(meter.add(pages.size()));
-    }
+    OMX_TRY(store_memory(HomeTid(process.home_pid), memory_.own, 0, process.pages, writer, meter));
     if (!vdso_copy_at_) return {};
     auto copy = vdso_with_detours(own_vdso(), our_vdso_bytes());
     copy.resize(whole_pages(copy.size()));

@@ -1,6 +1,6 @@
 // The address space of a frozen process, for a save.
 #pragma once
-#include "loader/pages/page_source.h"
+#include "loader/dump/captured_memory.h"
 #include "supervisor/saving/dump/file_contents.h"
 #include "supervisor/saving/dump/outside_holders.h"
 
@@ -20,9 +20,8 @@ private:
     Status add(MapsEntry, Region, HomeTid, bool is_code, FileContents&, OutsideHolders&);
     void add_region(Region, RegionKind, std::optional<uint32_t> object = {}, bool is_read_whole = false);
 
-    Image image_;
+    CapturedMemory memory_;
     Ranges holes_;
-    std::vector<PageRange> own_;
     uint64_t vdso_copy_at_ = 0;
 };
 

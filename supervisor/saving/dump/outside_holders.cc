@@ -1,7 +1,6 @@
 #include "supervisor/saving/dump/outside_holders.h"
 
 #include <linux/kcmp.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 
 #include "loader/dump/held_files.h"
@@ -19,9 +18,7 @@ OutsideHolders::OutsideHolders(const std::vector<SavedProcess>& members) {
         for (const auto& each : maps_of(HomeTid(process.home_pid)))
             if (each.shared && !each.path.ends_with(" (deleted)")) names_[each.id()] = each.path;
     }
-    HomePid ancestor(members.front().home_pid);
-    while (ancestor.value && ancestors_.insert(ancestor).second)
-        ancestor = HomePid(static_cast<pid_t>(TaskStatus(ancestor).number("PPid").value_or(0)));
+    ancestors_ = ancestors_of(HomePid(members.front().home_pid));
     search_holders([&](HomePid pid) {
         if (inside.contains(pid.value) || TaskStatus(pid).name().starts_with("omxsup")) return false;
         processes_.push_back(pid);
@@ -34,8 +31,7 @@ OutsideHolders::OutsideHolders(const std::vector<SavedProcess>& members) {
 std::optional<HomePid> OutsideHolders::holder_of(const std::string& link, uint64_t inode) const {
     for (auto [each, end] = descriptors_.equal_range(link); each != end; ++each) {
         auto [pid, number] = each->second;
-        struct stat facts{};
-        if (cached_stat(fmt::format("/proc/{}/fd/{}", pid.value, number), facts) && facts.st_ino == inode) return pid;
+        if (auto file = cached_id_of(HomeTid(pid.value), number); file && file->inode == inode) return pid;
     }
     return std::nullopt;
 }
@@ -52,8 +48,8 @@ Writers OutsideHolders::writers_of(const std::string& path) const {
     for (auto [each, end] = descriptors_.equal_range(path); each != end; ++each) {
         auto [pid, number] = each->second;
         if (!is_open_for_writing(HomeTid(pid.value), number)) continue;
-        bool is_bystander =
-            ancestors_.contains(pid) || read_proc_file(fmt::format("/proc/{}/io", pid.value)).contains("\nwchar: 0\n");
+        bool is_bystander = std::ranges::count(ancestors_, pid) ||
+                            read_proc_file(fmt::format("/proc/{}/io", pid.value)).contains("\nwchar: 0\n");
         writers = std::max(writers, is_bystander ? Writers::bystanders : Writers::others);
     }
     return writers;

@@ -26,8 +26,7 @@ public:
     [[nodiscard]] std::optional<std::string> name_within_job(const MapsEntry&) const;
 
 private:
-    std::vector<HomePid> processes_;
-    std::set<HomePid> ancestors_;
+    std::vector<HomePid> processes_, ancestors_;
     std::map<FileId, std::string> names_;
     std::multimap<std::string, std::pair<HomePid, int>> descriptors_;
     std::optional<std::map<FileId, HomePid>> mappings_;

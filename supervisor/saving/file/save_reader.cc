@@ -95,6 +95,11 @@ Status SaveReader::read_pages(const PageRuns& runs, TransferMeter& meter, const 
     return {};
 }
 
+Status SaveReader::fill_file(int file, uint64_t bytes, const PageRuns& runs, TransferMeter& meter) {
+    OMX_TRY(read_pages(runs, meter, [file](uint64_t at, View pages) { return write_fully(file, pages, at); }));
+    return ftruncate(file, static_cast<off_t>(bytes)) == 0 ? Status() : fail(std::strerror(errno));
+}
+
 Status SaveReader::check_rest(TransferMeter& meter) {
     PageRuns rest;
     for (uint32_t slot = 0; slot < job_.digests.size(); slot++)

@@ -23,6 +23,8 @@ public:
     [[nodiscard]] uint64_t page_bytes() const;
 
     Status read_pages(const PageRuns&, TransferMeter&, const Sink&);
+    // Gives an empty file these pages and this size.
+    Status fill_file(int file, uint64_t bytes, const PageRuns&, TransferMeter&);
     // Checks the pages that have not been read.
     Status check_rest(TransferMeter&);
     // Writes it to the file, unless that is read-only or of version 1.

@@ -7,6 +7,7 @@
 #include <filesystem>
 
 #include "loader/image/image_check.h"
+#include "loader/procfs/maps.h"
 #include "supervisor/saving/file/file_digests.h"
 #include "supervisor/saving/file/save_claim.h"
 
@@ -23,9 +24,7 @@ Status check_save_target(const std::string& path) {
     if (!S_ISREG(facts.st_mode)) return fail("it is not a regular file");
     if (!(facts.st_mode & S_IWUSR)) return fail("it is read-only");
     for (int fd : {STDOUT_FILENO, STDERR_FILENO})
-        if (struct stat output{};
-            fstat(fd, &output) == 0 && output.st_dev == facts.st_dev && output.st_ino == facts.st_ino)
-            return fail("it is the command's own output");
+        if (cached_id_of(fd) == FileId{facts.st_dev, facts.st_ino}) return fail("it is the command's own output");
     if (facts.st_size == 0 || is_save_file(real)) return {};
     return fail("it exists, and is not a file of `omxsup save`; remove it or choose another name");
 }

@@ -6,7 +6,6 @@
 
 #include <algorithm>
 
-#include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
 #include "protocol/security/hex.h"
 #include "supervisor/base/options/job_setup.h"
@@ -35,9 +34,7 @@ std::string about_process(HomePid pid, std::string_view text) {
 }
 
 // Its parent stops only after its exec.
-bool is_vfork_child(const DeputyProcess& p) {
-    return have_one(KCMP_VM, p.pid, HomePid(static_cast<pid_t>(TaskStatus(p.pid).number("PPid").value_or(0))));
-}
+bool is_vfork_child(const DeputyProcess& p) { return have_one(KCMP_VM, p.pid, parent_of(p.pid)); }
 
 uint64_t bytes_under_way(const ProcessTable& table) {
     uint64_t bytes = 0;
@@ -57,8 +54,7 @@ SavedOptions options_of(const JobSetup& setup) {
 StandardStreams standard_streams_of(HomePid pid) {
     StandardStreams streams{};
     for (size_t number = 0; number < streams.size(); number++)
-        if (struct stat file{}; cached_stat(fmt::format("/proc/{}/fd/{}", pid.value, number), file))
-            streams.at(number) = {file.st_dev, file.st_ino};
+        streams.at(number) = cached_id_of(HomeTid(pid.value), static_cast<int>(number)).value_or(FileId());
     return streams;
 }
 

@@ -6,7 +6,6 @@
 #include <sys/wait.h>
 
 #include <algorithm>
-#include <sstream>
 
 #include "loader/dump/capture.h"
 #include "loader/dump/guest_capture.h"
@@ -41,10 +40,9 @@ CpuTimeUsed plus_usage(CpuTimeUsed used, const rusage& own, const rusage& childr
 
 // The thread as it would go on elsewhere. Its registers do not change.
 Result<ThreadState> read_for_restore(DeputyThread& t, std::chrono::steady_clock::time_point now) {
-    constexpr uint64_t kCodeSegment64 = 0x33;
     TraceeMemory memory(t.tid);
     auto state = read_thread(t.tid);
-    if (state.regs.cs != kCodeSegment64) return fail("it runs 32-bit code");
+    if (state.regs.cs != tracee::kCodeSegment64) return fail("it runs 32-bit code");
     if (tracee::intercepts_own_calls(t.tid)) return fail("it intercepts its own system calls (syscall user dispatch)");
     auto transfer = woken_from_write(t.process->pid, state.regs, memory);
     if (transfer && can_begin_anew(*transfer)) state.regs = begun_anew(*transfer);
@@ -96,16 +94,12 @@ Result<Image> read_threads(DeputyProcess& p, const Vdsos& vdsos, const ThreadSto
 Result<std::vector<SavedTimer>> list_timers(const DeputyProcess& p) {
     auto text = read_proc_file(fmt::format("/proc/{}/timers", p.pid.value));
     OMX_TRY(parse_cpu_timers(text, p.pid, p.threads.size(), p.ids.finder()));
-    std::ranges::replace(text, '/', ' ');
-    std::ranges::replace(text, '.', ' ');
-    std::istringstream words(text);
+    const auto listed = OMX_VALUE(parse_timers(text));
     std::vector<SavedTimer> timers;
-    std::string label, notify, target;
-    for (SavedTimer timer; words >> label >> timer.id >> label >> timer.signal >> std::hex >> timer.value >> std::dec >>
-                           label >> notify >> target >> timer.thread >> label >> timer.clock;) {
-        timer.notify = notify == "none" ? SIGEV_NONE : target == "tid" ? SIGEV_THREAD_ID : SIGEV_SIGNAL;
-        timer.thread = target == "tid" ? static_cast<pid_t>(p.ids.id_of(HomeTid(timer.thread))) : 0;
-        timers.push_back(timer);
+    for (const auto& timer : listed) {
+        const int notify = timer.silent ? SIGEV_NONE : timer.thread.value ? SIGEV_THREAD_ID : SIGEV_SIGNAL;
+        const auto thread = timer.thread.value ? static_cast<pid_t>(p.ids.id_of(timer.thread)) : 0;
+        timers.push_back({timer.number, timer.clock, notify, timer.signal, timer.value, thread});
     }
     std::ranges::sort(timers, {}, &SavedTimer::id);
     return timers;
@@ -174,8 +168,7 @@ Ranges ask_for_holes(CallInjector& lead) {
     }
     if (holes.empty()) return holes;
     auto totals = read_proc_file(fmt::format("/proc/{}/smaps_rollup", lead.tid().value));
-    auto swap = totals.find("\nSwap:");
-    bool has_swapped = swap == std::string::npos || totals[totals.find_first_of("0123456789", swap)] != '0';
+    bool has_swapped = field_number(totals, "Swap") != 0;
     return has_swapped || !lead.status() ? Ranges() : holes;
 }
 

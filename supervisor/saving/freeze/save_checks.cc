@@ -22,12 +22,6 @@ std::string gist_of(std::string line) {
     return line;
 }
 
-bool has_locked_memory(std::string_view status) {
-    auto field = status.find("\nVmLck:");
-    auto digit = field == std::string_view::npos ? field : status.find_first_of("0123456789", field);
-    return digit != std::string_view::npos && status[digit] != '0';
-}
-
 }  // namespace
 
 Result<UniqueFd> spawn_saver(const JobSetup& setup, SaverOrder::Task task, const StandardStreams& streams,
@@ -90,7 +84,7 @@ void SaveChecks::check_guests() {
     for (const auto& [pid, p] : table_.processes()) {
         if (!p->state.is_remote() || setup_.saves.includes_secrets) continue;
         auto on_status = [this, guest = pid](const std::optional<std::string>& status) {
-            if (!status || !has_locked_memory(*status)) return;
+            if (!status || !field_number(*status, "VmLck").value_or(0)) return;
             on_obstacle(fmt::format("process {} ({}): it has locked memory{}", guest.value,
                                     printable(TaskStatus(guest).name()), kSecrets));
         };

@@ -196,11 +196,8 @@ Status ChangedFiles::recreate(SaveReader& reader, TransferMeter& meter) const {
         if (is_semaphore_file(path)) unlink(path.c_str());
         UniqueFd file(open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR));
         if (!file) return fail_errno(printable(path));
-        auto made = reader.read_pages(data.copy, meter,
-                                      [&](uint64_t at, View pages) { return write_fully(file.get(), pages, at); });
-        if (made &&
-            (ftruncate(file.get(), static_cast<off_t>(data.stamp.bytes)) < 0 || fchmod(file.get(), data.mode) < 0))
-            made = fail(std::strerror(errno));
+        auto made = reader.fill_file(file.get(), data.stamp.bytes, data.copy, meter);
+        if (made && fchmod(file.get(), data.mode) < 0) made = fail(std::strerror(errno));
         if (!made) return unlink(path.c_str()), fail(fmt::format("{}: {}", printable(path), made.error().what));
     }
     return {};

@@ -48,11 +48,6 @@ bool has_saved_content(int fd, const SavedLibrary& library, const std::vector<Pa
     return true;
 }
 
-Status fill_file(int fd, uint64_t bytes, const PageRuns& runs, SaveReader& reader, TransferMeter& meter) {
-    OMX_TRY(reader.read_pages(runs, meter, [fd](uint64_t at, View pages) { return write_fully(fd, pages, at); }));
-    return ftruncate(fd, static_cast<off_t>(bytes)) == 0 ? Status() : fail(std::strerror(errno));
-}
-
 }  // namespace
 
 struct flock as_record_lock(const SavedLock& lock) {
@@ -66,7 +61,7 @@ Result<UniqueFd> ReopenedFiles::make_unnamed(const SavedUnnamedFile& saved) {
     if (!file && !directory.empty()) file = create_without_name(directory);
     if (!file) file.reset(memfd_create(saved.name.text().c_str(), MFD_CLOEXEC | MFD_ALLOW_SEALING));
     if (!file) return fail_errno("a file without a name");
-    OMX_TRY(fill_file(file.get(), saved.bytes, saved.pages, reader_, meter_));
+    OMX_TRY(reader_.fill_file(file.get(), saved.bytes, saved.pages, meter_));
     return file;
 }
 
