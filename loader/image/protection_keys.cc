@@ -28,11 +28,11 @@ bool uses_protection_keys(const Image& image) {
 }
 
 // The key is looked at before the address (mm/mprotect.c), at which nothing can be mapped.
-std::vector<KeyCall> asking_for_keys() {
+SystemCalls asking_for_keys() {
     constexpr uint64_t kNowhere = 1ull << 62;
-    std::vector<KeyCall> calls;
+    SystemCalls calls;
     for (uint64_t key = 1; key < kKeys && has_protection_keys(); key++)
-        calls.push_back({SYS_pkey_mprotect, {kNowhere, kPage, PROT_NONE, key}});
+        calls.push_back({SYS_pkey_mprotect, {kNowhere, kPage, PROT_NONE, key}, "", true});
     return calls;
 }
 
@@ -43,25 +43,28 @@ uint16_t keys_told(std::span<const int64_t> results) {
     return keys;
 }
 
-std::vector<KeyCall> taking_all_keys(const Image& image) {
-    std::vector<KeyCall> calls(kKeys - 1, {SYS_pkey_alloc});
+SystemCalls taking_all_keys(const Image& image) {
+    SystemCalls calls(kKeys - 1, {SYS_pkey_alloc, {}, "taking a protection key"});
     auto only_executed = std::ranges::find_if(image.regions, [&](auto& g) { return has_kernels_key(image, g); });
-    if (only_executed != image.regions.end()) calls.push_back({SYS_pkey_free, {only_executed->key()}});
+    if (only_executed != image.regions.end())
+        calls.push_back({SYS_pkey_free, {only_executed->key()}, "taking a protection key"});
     return calls;
 }
 
 // Also one that has been freed since.
-std::vector<KeyCall> giving_regions_their_keys(const Image& image) {
-    std::vector<KeyCall> calls;
+SystemCalls giving_regions_their_keys(const Image& image) {
+    SystemCalls calls;
     for (auto& g : image.regions)
-        if (g.key() && !has_kernels_key(image, g)) calls.push_back({SYS_pkey_mprotect, {g.start, g.end - g.start, g.prot, g.key()}});
+        if (g.key() && !has_kernels_key(image, g))
+            calls.push_back(
+                {SYS_pkey_mprotect, {g.start, g.end - g.start, g.prot, g.key()}, "giving memory its protection key"});
     return calls;
 }
 
-std::vector<KeyCall> giving_back_other_keys(const Image& image) {
-    std::vector<KeyCall> calls;
+SystemCalls giving_back_other_keys(const Image& image) {
+    SystemCalls calls;
     for (uint64_t key = 1; key < kKeys; key++)
-        if (!(image.keys >> key & 1)) calls.push_back({SYS_pkey_free, {key}});
+        if (!(image.keys >> key & 1)) calls.push_back({SYS_pkey_free, {key}, "", true});
     return calls;
 }
 

@@ -4,29 +4,26 @@
 // Nobody can ask for a key by its number. So a process that is built up takes all that there are, and gives back those it didn't have.
 #pragma once
 #include "loader/image/image.h"
+#include "loader/image/system_call.h"
 
 namespace omx {
-
-struct KeyCall {
-    uint32_t nr = 0;
-    std::array<uint64_t, 4> args{};
-};
 
 // This machine's CPU has them, and its kernel uses them.
 bool has_protection_keys();
 // Whether it needs any but the one that a kernel takes by itself for what may only be executed.
 bool uses_protection_keys(const Image&);
 
-// One for each of the keys from 1 on. They change nothing, and fail: by ENOMEM if the process has that key, else by EINVAL.
-std::vector<KeyCall> asking_for_keys();
+// One for each of the keys from 1 on. They change nothing, and fail: by ENOMEM if the process has that key, else by
+// EINVAL.
+SystemCalls asking_for_keys();
 // Image::keys, from what they have returned (-errno).
 uint16_t keys_told(std::span<const int64_t> results);
 
 // Before its regions are mapped. Where it has keys already, some of these fail.
-std::vector<KeyCall> taking_all_keys(const Image&);
+SystemCalls taking_all_keys(const Image&);
 // When they are mapped.
-std::vector<KeyCall> giving_regions_their_keys(const Image&);
+SystemCalls giving_regions_their_keys(const Image&);
 // Behind that. One fails if it is for the kernel's own key.
-std::vector<KeyCall> giving_back_other_keys(const Image&);
+SystemCalls giving_back_other_keys(const Image&);
 
 }  // namespace omx

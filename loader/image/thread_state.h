@@ -1,8 +1,8 @@
 // What the kernel lets a tracer see and set of a thread that stands in a ptrace stop: the same at home and on a node.
 #pragma once
 #include "loader/image/image.h"
+#include "loader/os/call_registers.h"
 #include "protocol/syscalls/guest_memory.h"
-#include "protocol/syscalls/table.h"
 
 namespace omx {
 
@@ -14,11 +14,10 @@ ThreadState read_thread(HomeTid);
 // restarted only where the kernel looks at signals.
 bool write_thread(HomeTid, const ThreadState&);
 
-// Signals that wait for it alone, or for any thread of its process, blocked or not: the `most` oldest, in the order in which they came.
+// Signals that wait for it alone, or for any thread of its process, blocked or not: the `most` oldest, in the order in
+// which they came.
 enum class SignalQueue { of_thread, of_process };
 std::vector<siginfo_t> queued_signals(HomeTid, SignalQueue, size_t most = SIZE_MAX);
-
-inline CallArgs call_arguments(const user_regs_struct& r) { return {r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9}; }
 
 // Who was stopped within a restartable sequence goes on at its abort address: where it runs next is another CPU.
 void abort_restartable_sequence(ThreadState&, GuestMemory&);

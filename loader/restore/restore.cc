@@ -5,17 +5,16 @@
 #include "loader/blobs.h"
 #include "loader/image/image_check.h"
 #include "loader/island/island.h"
+#include "loader/tracing/thread_steps.h"
 #include "loader/vdso/node_vdso.h"
 #include "loader/restore/plan_writer.h"
 #include "loader/image/protection_keys.h"
-#include "loader/restore/signal_frame.h"
 #include "loader/stub/clock_page.h"
 #include "loader/os/vdso_symbols.h"
 #include "protocol/syscalls/judges.h"
 #include <algorithm>
 #include <asm/prctl.h>
 #include <fcntl.h>
-#include <linux/prctl.h>
 #include <linux/seccomp.h>
 #include <sys/mman.h>
 #include <sys/personality.h>
@@ -33,38 +32,21 @@ namespace {
 constexpr uint64_t kGiB = 1ull << 30;
 constexpr size_t kOtherOperations = 160;           // of a plan, at most: those that are not about a region
 
-// The runner's last steps, in a page that stays: munmap(rdi, rsi) takes the plan away, rt_sigreturn goes to the guest.
+// The runner's last steps, in a page that stays: munmap(rdi, rsi) takes the plan away, and the filter stops it at rt_sigreturn.
 constexpr unsigned char kLandingCode[] = {
     0xb8, 0x0b, 0, 0, 0,        // mov $munmap, %eax
     0x0f, 0x05,                 // syscall
-    0x48, 0x89, 0xd4,           // mov %rdx, %rsp
     0xb8, 0x0f, 0, 0, 0,        // mov $rt_sigreturn, %eax
     0x0f, 0x05,                 // syscall
     0xf4,                       // hlt
 };
-constexpr uint64_t kSystemCallAt = 5, kListAt = kSystemCallAt + kListedCalls, kFrameAt = 64;
-
-// What a thread that is stopped in it can be made to do in one go (ListedCall). No stack, no memory of the guest's.
-constexpr unsigned char kListCode[] = {
-    0x49, 0x8b, 0x04, 0x24,             // next: mov (%r12), %rax
-    0x49, 0x8b, 0x7c, 0x24, 0x08,       // mov 8(%r12), %rdi
-    0x49, 0x8b, 0x74, 0x24, 0x10,       // mov 16(%r12), %rsi
-    0x49, 0x8b, 0x54, 0x24, 0x18,       // mov 24(%r12), %rdx
-    0x4d, 0x8b, 0x54, 0x24, 0x20,       // mov 32(%r12), %r10
-    0x0f, 0x05,                         // syscall
-    0x49, 0x09, 0xc6,                   // or %rax, %r14
-    0x49, 0x83, 0xc4, 0x28,             // add $40, %r12
-    0x49, 0xff, 0xcd,                   // dec %r13
-    0x75, 0xda,                         // jnz next
-    0xcc,                               // int3
-};
-static_assert(sizeof kLandingCode <= kListAt && kListAt + sizeof kListCode <= kFrameAt && sizeof(ListedCall) == 40);
+constexpr uint64_t kSystemCallAt = 5, kScratchAt = 64;
 
 uint64_t page_up(uint64_t n) { return (n + kPage - 1) / kPage * kPage; }
 
 // Addresses in the guest that the image doesn't use.
 struct Places {
-    uint64_t landing = 0, landing_bytes = 0;    // stays: code above and the signal frame
+    uint64_t landing = 0;                       // stays: a page with the code above
     uint64_t clocks = 0;                        // stays: the pages through which the worker tells the time
     uint64_t vdso = 0;                          // stays: the node's vDSO with its data pages
     uint64_t plan = 0, plan_bytes = 0;          // goes with the runner
@@ -102,11 +84,11 @@ std::optional<uint64_t> place_out_of_its_way(const Image& image, const AddressGa
 }
 
 Status place_what_stays(const Image& image, AddressGaps& taken, Places& p) {
-    uint64_t bytes = p.landing_bytes + OMX_CLOCK_BYTES + node_vdso().bytes;
+    uint64_t bytes = kPage + OMX_CLOCK_BYTES + node_vdso().bytes;
     auto at = place_out_of_its_way(image, taken, bytes);
     if (!at) return fail("restore: no room for the node's vDSO in the guest's address space");
     p.landing = *at;
-    p.clocks = *at + p.landing_bytes;
+    p.clocks = *at + kPage;
     p.vdso = p.clocks + OMX_CLOCK_BYTES;
     taken.take(*at, *at + bytes);
     return {};
@@ -147,10 +129,11 @@ public:
         move_vdso();
         for (auto& call : staged_.calls) plan_.call("moving the pages of its family", static_cast<long>(call.number), call.args);
         if (node.clocks >= 0) add_clocks(all, node.clocks);
-        add_keys("taking a protection key", taking_all_keys);
+        bool has_keys = uses_protection_keys(image_);
+        if (has_keys) add(taking_all_keys(image_));
         OMX_TRY(add_regions());
-        add_keys("giving memory its protection key", giving_regions_their_keys);
-        add_keys("giving a protection key back", giving_back_other_keys, OMX_MAY_FAIL);     // The kernel's own key is not allocated.
+        if (has_keys) add(giving_regions_their_keys(image_));
+        if (has_keys) add(giving_back_other_keys(image_));
         bool has_island = node.island_code >= 0;
         if (has_island) add_island(all, node);
         add_landing();
@@ -159,23 +142,21 @@ public:
         add_remote_filter();
         add_signals();
         add_barriers();
-        add_thread(image_.threads[0]);
+        add(restoring_thread(image_.threads[0], plan_.data(alternate_stack_of(image_.threads[0]))));
         if (node.traps_cpuid) plan_.call("making CPUID fault", SYS_arch_prctl, {ARCH_SET_CPUID, 0});
-        lock_future();
+        add(locking_future_memory(image_));
         // From here on no descriptor: the guest's own table is at home.
         plan_.call("closing the plan", SYS_close_range, {0, ~0u});
-        omx_operation land = {.kind = OMX_LAND, .flags = 0, .number = 0, .args = {places_.landing}};
-        land.args[1] = places_.landing + kFrameAt;
-        plan_.operation(land, "going over to the guest");
+        plan_.operation({.kind = OMX_LAND, .flags = 0, .number = 0, .args = {places_.landing}}, "going over to the guest");
         auto plan = plan_.finish(places_.plan_bytes);
         if (!plan) return plan;
         plan->files = std::move(all);
         plan->readers = std::move(readers_);
         plan->has_island = has_island;
         plan->clocks = clock_.page;
-        plan->ours.push_back({places_.landing, places_.landing + places_.landing_bytes});
+        plan->landing = plan->ours.emplace_back(places_.landing, places_.landing + kPage);
         plan->system_call = places_.landing + kSystemCallAt;
-        plan->scratch = places_.landing + kFrameAt;
+        plan->scratch = places_.landing + kScratchAt;
         if (node.clocks >= 0) plan->ours.push_back({places_.clocks, places_.clocks + OMX_CLOCK_BYTES});
         if (has_island) plan->ours.push_back({OMX_ISLAND_BASE, OMX_ISLAND_BASE + OMX_ISLAND_BYTES});
         for (const auto& g : image_.regions)
@@ -183,8 +164,7 @@ public:
         for (const auto& piece : node_vdso().pieces)
             if (uint64_t at = places_.vdso + node_vdso().bytes - piece.bytes; piece.at == 0)
                 plan->vdsos.machines = {at, at + piece.bytes};
-        plan->way_in = {AddressRange{places_.landing, places_.landing + places_.landing_bytes},
-                        AddressRange{places_.plan, places_.plan + places_.plan_bytes}};
+        plan->runner = {places_.plan, places_.plan + places_.plan_bytes};
         return plan;
     }
 
@@ -218,47 +198,28 @@ private:
         return reader ? lend(files_, readers_.emplace_back(std::move(reader)).get()) : kPlanFd + 1 + file;
     }
 
+    void add(const SystemCalls& calls, AddressRange where = {}) {
+        for (const auto& call : calls)
+            plan_.call({call.doing, where}, call.nr, call.args,
+                       call.may_fail         ? OMX_MAY_FAIL
+                       : call.nr == SYS_mmap ? OMX_EXACT
+                                             : 0);
+    }
+
     void map(const Region& g, uint32_t prot) {
-        uint64_t flags = MAP_FIXED_NOREPLACE;
-        bool shared = g.kind >= RegionKind::shared_anonymous, of_file = shared || g.kind == RegionKind::file;
-        flags |= shared ? MAP_SHARED : MAP_PRIVATE;
-        if (!of_file) flags |= MAP_ANONYMOUS;
-        if (g.kind == RegionKind::stack) flags |= MAP_GROWSDOWN | MAP_STACK;
-        if (g.traits & trait::grows_down) flags |= MAP_GROWSDOWN;
-        if (g.traits & trait::no_reserve) flags |= MAP_NORESERVE;
-        uint64_t fd = of_file ? number_of_file(g, prot) : ~0ull;
-        for (auto [start, end] : there_.within(g.start, g.end))    // a file's mapping as a whole: nothing of it is there
-            plan_.call(text(g, "mapping"), SYS_mmap, {start, end - start, prot, flags, fd, g.file_offset}, OMX_EXACT);
+        bool of_file = g.kind >= RegionKind::shared_anonymous || g.kind == RegionKind::file;
+        add(mapping_region(g, prot, of_file ? static_cast<int>(number_of_file(g, prot)) : -1, there_),
+            {g.start, g.end});
     }
 
-    void protect(const Region& g) {
-        plan_.call(text(g, "protecting"), SYS_mprotect, {g.start, g.end - g.start, g.prot});
-    }
-
-    // Some of it: the stub has it readable and writable.
-    bool is_there(const Region& g) const {
-        auto lacking = there_.within(g.start, g.end);
-        return lacking.empty() || lacking.front() != std::pair(g.start, g.end);
-    }
+    void protect(const Region& g) { add({protecting_region(g, g.prot)}, {g.start, g.end}); }
 
     void add_region(const Region& g, std::span<const Content> contents) {
         uint32_t first_prot = contents.empty() ? g.prot : g.prot | PROT_READ | PROT_WRITE;
         map(g, first_prot);
         for (const auto& c : contents) plan_.copy(text(g, "filling"), c.address, c.data);
-        if (first_prot != g.prot || is_there(g)) protect(g);
-        for (const auto& call : calls_for_traits(g))
-            plan_.call(text(g, call.doing), call.nr, {g.start, g.end - g.start, call.argument}, call.may_fail ? OMX_MAY_FAIL : 0);
-    }
-
-    void add_keys(const char* doing, std::vector<KeyCall> (*calls)(const Image&), uint32_t flags = 0) {
-        if (!uses_protection_keys(image_)) return;
-        for (auto [nr, a] : calls(image_)) plan_.call(doing, nr, {a[0], a[1], a[2], a[3]}, flags);
-    }
-
-    // Last, or what the plan itself maps would be.
-    void lock_future() {
-        if (uint64_t how = image_.locks_future & (MCL_FUTURE | MCL_ONFAULT); how & MCL_FUTURE)
-            plan_.call("locking what is to come", SYS_mlockall, {how});
+        if (first_prot != g.prot) protect(g);
+        add(calls_for_traits(g), {g.start, g.end});
     }
 
     // Home's functions at home's addresses are gone; ours are there, with the way to the node's filled in.
@@ -275,15 +236,10 @@ private:
     }
 
     void add_landing() {
-        Region g{.start = places_.landing, .end = places_.landing + places_.landing_bytes,
+        Region g{.start = places_.landing, .end = places_.landing + kPage,
                  .prot = PROT_READ | PROT_EXEC, .kind = RegionKind::anonymous, .file = -1, .file_offset = 0};
-        Bytes bytes(kFrameAt);
-        std::memcpy(bytes.data(), kLandingCode, sizeof kLandingCode);
-        std::memcpy(bytes.data() + kListAt, kListCode, sizeof kListCode);
-        Bytes frame = signal_frame(image_.threads[0], g.start + kFrameAt);
-        bytes.insert(bytes.end(), frame.begin(), frame.end());
         map(g, PROT_READ | PROT_WRITE);
-        plan_.copy(text(g, "filling"), g.start, bytes);
+        plan_.copy(text(g, "filling"), g.start, std::as_bytes(std::span(kLandingCode)));
         protect(g);
     }
 
@@ -310,13 +266,9 @@ private:
     }
 
     void add_layout() {
-        const auto& m = image_.mm;
-        struct prctl_mm_map map = {
-            .start_code = m.start_code, .end_code = m.end_code, .start_data = m.start_data, .end_data = m.end_data,
-            .start_brk = m.start_brk, .brk = m.brk, .start_stack = m.start_stack, .arg_start = m.arg_start,
-            .arg_end = m.arg_end, .env_start = m.env_start, .env_end = m.env_end,
-            .auxv = reinterpret_cast<__u64*>(plan_.data(View(image_.auxv))),
-            .auxv_size = static_cast<uint32_t>(image_.auxv.size()), .exe_fd = ~0u};
+        auto map = layout_for_kernel(image_.mm);
+        map.auxv = reinterpret_cast<__u64*>(plan_.data(View(image_.auxv)));
+        map.auxv_size = static_cast<uint32_t>(image_.auxv.size());
         plan_.call("setting the memory layout", SYS_prctl, {PR_SET_MM, PR_SET_MM_MAP, plan_.data(map), sizeof map});
     }
 
@@ -340,7 +292,7 @@ private:
     // The stub starts with every action at its default (restore.h), so only the others cost a call.
     void add_signals() {
         const auto& actions = image_.actions;
-        // A handler must not run before the guest's own stack is under it; the signal frame puts the guest's mask back.
+        // A handler must not run before the guest's own stack is under it; its tracer puts the guest's mask back.
         if (std::ranges::any_of(actions, [](const auto& a) { return a.handler > 1; }))
             plan_.call("blocking signals", SYS_rt_sigprocmask, {SIG_SETMASK, plan_.data(~uint64_t{0}), 0, 8});
         for (size_t i = 0; i < actions.size(); i++)
@@ -352,15 +304,6 @@ private:
     void add_barriers() {
         for (uint32_t left = image_.barriers & kBarrierRegistrations; left; left &= left - 1)
             plan_.call("registering for a barrier", SYS_membarrier, {left & -left});
-    }
-
-    void add_thread(const ThreadState& t) {
-        if (t.regs.fs_base) plan_.call("setting fs", SYS_arch_prctl, {ARCH_SET_FS, t.regs.fs_base});
-        if (t.regs.gs_base) plan_.call("setting gs", SYS_arch_prctl, {ARCH_SET_GS, t.regs.gs_base});
-        if (t.clear_child_tid) plan_.call("setting the thread's exit word", SYS_set_tid_address, {t.clear_child_tid});
-        if (t.robust_list)
-            plan_.call("setting the robust list", SYS_set_robust_list, {t.robust_list, t.robust_list_size});
-        if (t.rseq) plan_.call("registering rseq", SYS_rseq, {t.rseq, t.rseq_size, 0, t.rseq_signature});
     }
 
     // Home's own limit is asked for with the next lock.
@@ -438,7 +381,6 @@ Result<Plan> plan_restore(const Image& image, std::span<const int> files, NodeFi
     if (files.size() != image.files.size()) return fail("restore: a file's content is missing");
     if (!fit(image, in_place) || !fit(image, staged.regions)) return fail("restore: memory has come for what isn't the process's own");
     Places places;
-    places.landing_bytes = page_up(kFrameAt + signal_frame(image.threads[0], 0).size());
     places.plan_bytes = plan_bytes(image, in_place.size() + staged.calls.size());
     AddressGaps taken = taken_by(image);
     constexpr uint64_t kIslandEnd = OMX_ISLAND_BASE + OMX_ISLAND_BYTES;

@@ -1,6 +1,6 @@
 // Rebuilding an image inside a stub. The stub is a tiny static program (loader/stub/) exec'ed under the guest's
 // filter; it asks the worker for its plan by a system call number that Linux does not have, maps the plan at an
-// address free in the image, and the runner code in it does every operation in order and ends in rt_sigreturn.
+// address free in the image, and the runner code in it does every operation in order. A tracer sets the registers.
 // While a guest is restoring, its worker answers every notification but the two below with CONTINUE, sends no signal,
 // and holds the descriptors that it lent to the stub. A stub starts with every signal action at its default (or as the
 // guest had it before an exec) and, because the kernel lays out memory by it, with the image's RLIMIT_STACK.
@@ -21,19 +21,14 @@ namespace omx {
 // then answers 0.
 constexpr uint32_t kStubWantsPlan = 0x2f6d7801;
 // Last call of the runner: everything is in place; args[0] is 0, or -errno with args[1] the index of the operation
-// that failed; the stub then exits with 125. From the answer on the guest's own code runs, after two more calls that
-// need no answer (munmap, rt_sigreturn). It has no descriptor open.
+// that failed; the stub then exits with 125. After the answer it unmaps the plan and calls rt_sigreturn without a frame.
+// The tracer must skip that call, and give the thread its state by write_thread. It has no descriptor open.
 constexpr uint32_t kStubReady = 0x2f6d7802;
 constexpr int kPlanFd = 3;
 
 // The stub's ELF file, embedded in the binary; the worker writes it to its root as /stub. Readable, so that the guest
 // stays dumpable.
 View stub_elf();
-
-// Behind Plan::system_call by so many bytes there is code that makes the r13 calls of the list at r12, and then stops by an
-// int3. If one of them has failed r14 is negative.
-struct ListedCall { uint64_t number = 0; std::array<uint64_t, 4> args{}; };
-constexpr uint64_t kListedCalls = 19;
 
 // What an operation of a plan is for. There may be ten thousand, of which one at most is ever put into words.
 struct Doing {
@@ -53,8 +48,7 @@ struct Plan {
     std::vector<AddressRange> ours;         // what the guest will have besides the image's, home's vDSO with it
     uint64_t system_call = 0;               // a system call instruction that stays in it, whatever it unmaps of its own
     uint64_t scratch = 0;                   // a few hundred bytes that only we write to, once its code runs
-    // Where the way into the guest is, between kStubReady and its own code: the plan and what stays of it.
-    std::array<AddressRange, 2> way_in{};
+    AddressRange landing, runner;           // the page that holds those two, and the plan itself
     std::vector<Doing> operations;          // for the error message of kStubReady
 };
 // What every guest of a node maps besides its image; borrowed descriptors, -1: it doesn't. `island_code`,

@@ -104,10 +104,10 @@ static long run(const struct omx_plan_header* plan, const struct omx_operation* 
     return (o->flags & OMX_EXACT) && (uint64_t)result != o->args[0] ? -17 /* EEXIST */ : 0;
 }
 
-/* The landing pages unmap the plan under our feet and return into the guest by its signal frame. */
+/* The landing page unmaps the plan under our feet. */
 _Noreturn static void land(const struct omx_plan_header* plan, const struct omx_operation* o) {
     register uint64_t code __asm__("rax") = o->args[0];
-    __asm__ volatile("jmp *%0" : : "r"(code), "D"(plan->address), "S"(plan->bytes), "d"(o->args[1]) : "memory");
+    __asm__ volatile("jmp *%0" : : "r"(code), "D"(plan->address), "S"(plan->bytes) : "memory");
     __builtin_unreachable();
 }
 

@@ -71,6 +71,11 @@ std::optional<uint64_t> syscall_offset_in_vdso() {
     return offset;
 }
 
+uint64_t syscall_instruction_at(uint64_t vdso) {
+    auto offset = syscall_offset_in_vdso();
+    return vdso && offset ? vdso + *offset : 0;
+}
+
 std::optional<uint64_t> syscall_instruction_in(HomeTid tid) {
     auto offset = syscall_offset_in_vdso();
     for (auto& e : maps_of(tid))

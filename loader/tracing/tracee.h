@@ -1,12 +1,12 @@
 // The ptrace requests of the supervisor and the worker, each naming what it does to which thread. A tracee may die between
 // any two of them (SIGKILL): ESRCH is a normal outcome and returned as false; the exit arrives by waitpid.
 #pragma once
+#include "loader/os/call_registers.h"
 #include "protocol/base/result.h"
 #include "protocol/base/types.h"
 #include <optional>
 #include <signal.h>
 #include <sys/ptrace.h>
-#include <sys/user.h>
 
 namespace omx::tracee {
 
@@ -38,7 +38,8 @@ bool wait_stop(HomeTid, int& status);
 
 // A system call instruction that is mapped in every process: the vDSO has one, at the same offset for all of a kernel.
 std::optional<uint64_t> syscall_offset_in_vdso();
-std::optional<uint64_t> syscall_instruction_in(HomeTid);       // where that is
+uint64_t syscall_instruction_at(uint64_t vdso);           // 0: there is none
+std::optional<uint64_t> syscall_instruction_in(HomeTid);  // where that is
 
 // The worker's options. A guest dies with the worker, and its filter stops it at some calls.
 constexpr long kGuestOptions = PTRACE_O_EXITKILL | PTRACE_O_TRACESECCOMP | PTRACE_O_TRACEFORK | PTRACE_O_TRACEVFORK |
@@ -54,8 +55,7 @@ inline bool set_signal_info(HomeTid tid, const siginfo_t& i) {
 // Those of a call, after others were put in their place: libc keeps values in them.
 inline void restore_arguments(user_regs_struct& regs, const user_regs_struct& from) {
     regs.orig_rax = from.orig_rax;
-    regs.rdi = from.rdi, regs.rsi = from.rsi, regs.rdx = from.rdx;
-    regs.r10 = from.r10, regs.r8 = from.r8, regs.r9 = from.r9;
+    set_call_arguments(regs, call_arguments(from));
 }
 // A step ends by a SIGTRAP: where that is blocked the kernel unblocks it and makes its action the default one.
 constexpr uint64_t kAllButTrap = ~(uint64_t{1} << (SIGTRAP - 1));

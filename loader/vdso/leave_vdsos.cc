@@ -5,12 +5,13 @@
 #include "loader/procfs/maps.h"
 #include "loader/tracing/breakpoint.h"
 #include "loader/tracing/next_stop.h"
+#include "loader/tracing/tracee.h"
 #include "loader/vdso/our_vdso.h"
+#include "protocol/base/masks.h"
 #include <algorithm>
 #include <bit>
 #include <chrono>
 #include <cstring>
-#include <sys/ptrace.h>
 #include <sys/syscall.h>
 #include <sys/ucontext.h>
 #include <sys/uio.h>
@@ -29,33 +30,25 @@ constexpr int kMostSteps = 10'000;
 constexpr int kStepsAtOnce = 150;
 // getrandom may compute for seconds. It runs up to a breakpoint in slices, with a step between them for a system call that it makes.
 constexpr std::chrono::microseconds kLongestSlice{10'000};
-constexpr uint64_t bit(int signal) { return uint64_t{1} << (signal - 1); }
 // What may come of a step, and of a pointer to nowhere that a clock is to be written to: where such a signal is blocked, the
 // kernel unblocks it and makes its action the default one.
 constexpr uint64_t kOfTheStep = bit(SIGTRAP) | bit(SIGSEGV) | bit(SIGBUS) | bit(SIGFPE) | bit(SIGILL);
-
-template <class Data> bool request(__ptrace_request what, HomeTid tid, Data data, size_t size = 0) {
-    return ptrace(what, tid.value, size, data) == 0;
-}
-bool registers(HomeTid tid, user_regs_struct& regs) { return request(PTRACE_GETREGS, tid, &regs); }
-bool signal_info(HomeTid tid, siginfo_t& info) { return request(PTRACE_GETSIGINFO, tid, &info); }
 
 // While it lives the thread has only these unblocked.
 class HeldSignals {
 public:
     HeldSignals(HomeTid tid, uint64_t but) : tid_(tid) {
-        if (!request(PTRACE_GETSIGMASK, tid, &mask_, sizeof mask_)) return;
+        if (!tracee::signal_mask(tid, mask_)) return;
         // A step would take its handler from a blocked SIGTRAP.
         uint64_t opened = mask_ & bit(SIGTRAP) ? bit(SIGTRAP) & ~TaskStatus(tid).pending() : 0;
-        known_ = set((mask_ | ~but) & ~opened);
+        known_ = tracee::set_signal_mask(tid, (mask_ | ~but) & ~opened);
     }
-    ~HeldSignals() { if (known_) set(mask_); }
+    ~HeldSignals() { if (known_) tracee::set_signal_mask(tid_, mask_); }
     HeldSignals(const HeldSignals&) = delete;
     HeldSignals& operator=(const HeldSignals&) = delete;
     explicit operator bool() const { return known_; }
 
 private:
-    bool set(uint64_t mask) { return request(PTRACE_SETSIGMASK, tid_, &mask, sizeof mask); }
     HomeTid tid_;
     uint64_t mask_ = 0;
     bool known_ = false;
@@ -70,13 +63,13 @@ std::optional<int> next_stop(HomeTid tid) {
 }
 
 std::optional<int> stop_again(HomeTid tid) {
-    return request(PTRACE_INTERRUPT, tid, 0L) && request(PTRACE_CONT, tid, 0L) ? next_stop(tid) : std::nullopt;
+    return tracee::interrupt(tid) && tracee::resume(tid) ? next_stop(tid) : std::nullopt;
 }
 
 // An interrupt or job control can overtake the SIGTRAP of our step or breakpoint, which the program must not get. The kernel delivers
 // it before any other signal, and the next stop reports a group-stop again.
 std::optional<int> discard_trap(HomeTid tid, std::optional<int> status) {
-    while (status && *status >> 16 == PTRACE_EVENT_STOP) status = request(PTRACE_CONT, tid, 0L) ? next_stop(tid) : std::nullopt;
+    while (status && *status >> 16 == PTRACE_EVENT_STOP) status = tracee::resume(tid) ? next_stop(tid) : std::nullopt;
     return status ? stop_again(tid) : status;
 }
 
@@ -88,7 +81,7 @@ bool has_pending_trap(HomeTid tid) {
 
 // Behind one instruction.
 std::optional<int> step(HomeTid tid, int signal) {
-    auto status = request(PTRACE_SINGLESTEP, tid, static_cast<long>(signal)) ? next_stop(tid) : std::nullopt;
+    auto status = tracee::request(PTRACE_SINGLESTEP, tid, 0, signal) ? next_stop(tid) : std::nullopt;
     return status && *status >> 16 == PTRACE_EVENT_STOP && has_pending_trap(tid) ? discard_trap(tid, status) : status;
 }
 
@@ -110,16 +103,15 @@ uint64_t return_address(HomeTid tid, const user_regs_struct& regs, const Vdsos& 
 
 // Lets it run for so long or up to the breakpoint, but make no system call: it would see what we block. It stands in front of that one then.
 std::optional<int> run_without_calls(HomeTid tid, std::chrono::microseconds time, const Breakpoint& breakpoint) {
-    if (!request(PTRACE_SYSEMU, tid, 0L)) return std::nullopt;
+    if (!tracee::request(PTRACE_SYSEMU, tid)) return std::nullopt;
     std::this_thread::sleep_for(time);
-    request(PTRACE_INTERRUPT, tid, 0L);
+    tracee::interrupt(tid);
     auto status = next_stop(tid);
     if (status && breakpoint.was_hit()) return discard_trap(tid, status);
     user_regs_struct regs;
-    if (!status || WSTOPSIG(*status) != (SIGTRAP | 0x80) || !registers(tid, regs)) return status;
-    regs.rip -= 2;
-    regs.rax = std::exchange(regs.orig_rax, ~uint64_t{0});
-    return request(PTRACE_SETREGS, tid, &regs) ? stop_again(tid) : std::nullopt;        // the kernel looks at signals there
+    if (!status || WSTOPSIG(*status) != tracee::kSyscallStop || !tracee::registers(tid, regs)) return status;
+    rewind_call(regs);
+    return tracee::set_registers(tid, regs) ? stop_again(tid) : std::nullopt;        // the kernel looks at signals there
 }
 
 // Of a system call that the kernel is about to make again (include/linux/errno.h).
@@ -138,11 +130,11 @@ bool run_for(HomeTid tid, std::chrono::microseconds time, const Breakpoint& brea
     if (!status || *status >> 16 == PTRACE_EVENT_STOP) return status.has_value();
     siginfo_t info{};
     user_regs_struct regs;
-    if (!signal_info(tid, info) || !registers(tid, regs)) return false;
-    if (info.si_signo == SIGTRAP && info.si_code == SI_KERNEL) regs.rip--, request(PTRACE_SETREGS, tid, &regs);
+    if (!tracee::signal_info(tid, info) || !tracee::registers(tid, regs)) return false;
+    if (info.si_signo == SIGTRAP && info.si_code == SI_KERNEL) regs.rip--, tracee::set_registers(tid, regs);
     // Our interrupt must not be left pending.
-    long signal = info.si_signo == SIGSTOP ? SIGSTOP : 0;
-    return request(PTRACE_INTERRUPT, tid, 0L) && request(PTRACE_CONT, tid, signal) && next_stop(tid);
+    int signal = info.si_signo == SIGSTOP ? SIGSTOP : 0;
+    return tracee::interrupt(tid) && tracee::resume(tid, signal) && next_stop(tid);
 }
 
 // Steps alone do where they are fast. Elsewhere each round finds the thread at another instruction, and sooner or later at one from
@@ -156,16 +148,16 @@ Result<bool> step_out(HomeTid tid, const Vdsos& vdsos) {
     user_regs_struct regs, before;
     int most_steps = kStepsAtOnce;
     for (int round = 0; round < kMostRounds; round++) {
-        for (int steps = 0; registers(tid, regs) && vdsos.hold(regs) && steps < most_steps; steps++) {
+        for (int steps = 0; tracee::registers(tid, regs) && vdsos.hold(regs) && steps < most_steps; steps++) {
             auto status = step(tid, 0);
             if (!status) return fail("it has ended");
             // Let go on, it does so again, and its handler runs.
             if (is_fault(*status)) return fail("a thread has just been told to write a clock to nowhere (try again)");
         }
-        if (!registers(tid, before) || !vdsos.hold(before)) return round > 0;
+        if (!tracee::registers(tid, before) || !vdsos.hold(before)) return round > 0;
         Breakpoint breakpoint(tid, return_address(tid, before, vdsos));
         most_steps = breakpoint.is_set() ? 1 : kStepsAtOnce;
-        if (!run_for(tid, time, breakpoint) || !registers(tid, regs)) return fail("it has ended");
+        if (!run_for(tid, time, breakpoint) || !tracee::registers(tid, regs)) return fail("it has ended");
         bool got_no_cpu = std::memcmp(&before, &regs, sizeof regs) == 0;
         if (got_no_cpu || (breakpoint.is_set() && time < kLongestSlice)) time = std::min(2 * time, kLongest);
     }
@@ -183,13 +175,13 @@ RunEnd run_out(HomeTid tid, int signal, const Vdsos& vdsos) {
     int next_run = kStepsAtOnce;
     bool has_run = false;
     user_regs_struct regs;
-    for (int steps = 1; steps < kMostSteps && registers(tid, regs) && vdsos.hold(regs); steps++) {
+    for (int steps = 1; steps < kMostSteps && tracee::registers(tid, regs) && vdsos.hold(regs); steps++) {
         bool runs = steps == next_run;
         Breakpoint breakpoint(tid, runs ? return_address(tid, regs, vdsos) : 0);
         auto status = runs ? run_without_calls(tid, time, breakpoint) : step(tid, std::exchange(signal, 0));
         if (runs) has_run = true, time = std::min(2 * time, kLongestSlice), next_run += breakpoint.is_set() ? 2 : kStepsAtOnce;
         siginfo_t stop{};
-        if (!status || !signal_info(tid, stop)) return {kEnds};
+        if (!status || !tracee::signal_info(tid, stop)) return {kEnds};
         if (runs && *status >> 8 == (SIGTRAP | PTRACE_EVENT_STOP << 8)) continue;          // ours
         if (*status >> 16 == PTRACE_EVENT_STOP) return {0, true};
         if (runs || WSTOPSIG(*status) != SIGTRAP || stop.si_code <= 0) return {WSTOPSIG(*status)};
@@ -198,10 +190,9 @@ RunEnd run_out(HomeTid tid, int signal, const Vdsos& vdsos) {
 }
 
 // A tracer can pass a signal on only at the delivery of one. This SIGTRAP is delivered before the thread runs again.
-bool stop_at_delivery(HomeTid tid, long passed, bool& owes_stop) {
-    uint64_t others = ~bit(SIGTRAP);
-    if (!request(PTRACE_SETSIGMASK, tid, &others, sizeof others) || syscall(SYS_tkill, tid.value, SIGTRAP) < 0) return false;
-    while (auto status = request(PTRACE_CONT, tid, std::exchange(passed, 0)) ? next_stop(tid) : std::nullopt) {
+bool stop_at_delivery(HomeTid tid, int passed, bool& owes_stop) {
+    if (!tracee::set_signal_mask(tid, tracee::kAllButTrap) || syscall(SYS_tkill, tid.value, SIGTRAP) < 0) return false;
+    while (auto status = tracee::resume(tid, std::exchange(passed, 0)) ? next_stop(tid) : std::nullopt) {
         if (*status >> 16 != PTRACE_EVENT_STOP) return true;
         owes_stop = true;
     }
@@ -231,7 +222,7 @@ Result<bool> step_out_of_vdsos(std::span<const HomeTid> threads, const Vdsos& vd
     bool some_have_run = false;
     for (auto tid : threads) {
         user_regs_struct regs;
-        if (!registers(tid, regs) || !vdsos.hold(regs)) continue;
+        if (!tracee::registers(tid, regs) || !vdsos.hold(regs)) continue;
         auto has_run = step_out(tid, vdsos);
         if (!has_run) return has_run;
         some_have_run |= *has_run;
@@ -246,31 +237,31 @@ std::optional<int> step_out_before_handler(HomeTid tid, int signal, user_regs_st
     // Blocked by now, it is put back among those that wait, with all that is known of it (ptrace_signal() in the kernel's
     // signal.c).
     auto end = run_out(tid, signal, vdsos);
-    if (end.owes_stop) request(PTRACE_INTERRUPT, tid, 0L);
+    if (end.owes_stop) tracee::interrupt(tid);
     return end.signal;
 }
 
 bool step_out_keeping_signal(HomeTid tid, user_regs_struct regs, const Vdsos& vdsos) {
     constexpr int kMostRuns = 100;
     siginfo_t kept{}, met{};
-    if (!vdsos.hold(regs) || !signal_info(tid, kept)) return true;
+    if (!vdsos.hold(regs) || !tracee::signal_info(tid, kept)) return true;
     HeldSignals held(tid, kOfTheStep);
     if (!held) return true;
     bool owes_stop = false;
     int passed = 0;
     uint64_t to_send = 0;
-    for (int run = 0; run < kMostRuns && registers(tid, regs) && vdsos.hold(regs); run++) {
+    for (int run = 0; run < kMostRuns && tracee::registers(tid, regs) && vdsos.hold(regs); run++) {
         auto end = run_out(tid, passed, vdsos);
-        if (end.signal == kEnds || !signal_info(tid, met)) return false;
+        if (end.signal == kEnds || !tracee::signal_info(tid, met)) return false;
         owes_stop |= end.owes_stop;
         passed = end.signal == SIGSTOP ? SIGSTOP : 0;
         if (end.signal == 0 || passed) continue;
         if (met.si_code > 0) break;  // A fault comes again by itself.
         to_send |= bit(end.signal);
     }
-    if (!stop_at_delivery(tid, passed, owes_stop) || !request(PTRACE_SETSIGINFO, tid, &kept)) return false;
+    if (!stop_at_delivery(tid, passed, owes_stop) || !tracee::set_signal_info(tid, kept)) return false;
     for (; to_send; to_send &= to_send - 1) syscall(SYS_tkill, tid.value, std::countr_zero(to_send) + 1);
-    if (owes_stop) request(PTRACE_INTERRUPT, tid, 0L);
+    if (owes_stop) tracee::interrupt(tid);
     return true;
 }
 

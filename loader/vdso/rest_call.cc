@@ -8,14 +8,13 @@
 #include <bit>
 
 #include "loader/blobs.h"
+#include "loader/os/call_registers.h"
 #include "loader/os/vdso_symbols.h"
 #include "loader/vdso/wait_frame.h"
 #include "protocol/base/kernel_abi.h"
 
 namespace omx {
 namespace {
-
-constexpr uint64_t kRedZoneBytes = 128, kSyscallBytes = 2;
 
 // A copy of all iovecs might not fit on the stack. So the piece that is begun is one call, and the pieces behind it,
 // the tail, are another.
@@ -33,7 +32,7 @@ static_assert(offsetof(RestFrame, nr) == OMX_WAIT_NR && offsetof(RestFrame, args
 static_assert(offsetof(RestFrame, return_to) == OMX_WAIT_RETURN && offsetof(RestFrame, done) == OMX_REST_DONE);
 static_assert(offsetof(RestFrame, minus_tail_start) == OMX_REST_MINUS_TAIL_START);
 static_assert(offsetof(RestFrame, tail_args) == OMX_REST_TAIL_ARGS);
-static_assert(sizeof(RestFrame) + kRedZoneBytes == OMX_REST_DEPTH);
+static_assert(sizeof(RestFrame) + abi::kRedZoneBytes == OMX_REST_DEPTH);
 
 bool has_message(uint64_t nr) { return nr == SYS_sendmsg || nr == SYS_recvmsg; }
 
@@ -69,6 +68,29 @@ bool plan_pieces(const LongWrite& w, GuestMemory& memory, RestFrame& frame, user
 
 }  // namespace
 
+std::vector<iovec> iovecs_at(GuestMemory& memory, uint64_t address, uint64_t count) {
+    std::vector<iovec> pieces(count <= UIO_MAXIOV ? count : 0);
+    auto bytes = std::as_writable_bytes(std::span(pieces));
+    return memory.read(GuestAddr(address), bytes) == bytes.size() ? pieces : std::vector<iovec>();
+}
+
+std::optional<LongWrite> unfinished_transfer(const user_regs_struct& regs, GuestMemory& memory) {
+    constexpr uint64_t kLongestTransfer = 0x7ffff000;  // The kernel's MAX_RW_COUNT.
+    LongWrite w{.regs = regs, .done = regs.rax};
+    if (has_message(regs.orig_rax)) {
+        auto message = read_at<msghdr>(memory, regs.rsi).value_or(msghdr());
+        w.pieces = iovecs_at(memory, std::bit_cast<uint64_t>(message.msg_iov), message.msg_iovlen);
+    } else if (regs.orig_rax == SYS_writev || regs.orig_rax == SYS_pwritev2) {
+        w.pieces = iovecs_at(memory, regs.rsi, regs.rdx);
+    } else if (regs.orig_rax == SYS_sendfile) {
+        w.total = std::min<uint64_t>(regs.r10, kLongestTransfer);
+    } else {
+        w.total = regs.orig_rax == SYS_getrandom ? regs.rsi : regs.rdx;
+    }
+    for (const auto& piece : w.pieces) w.total += piece.iov_len;
+    return w.done < std::min(w.total, kLongestTransfer) ? std::optional(std::move(w)) : std::nullopt;
+}
+
 void skip_what_is_done(const LongWrite& w, user_regs_struct& regs) {
     if (w.regs.orig_rax == SYS_sendfile) {
         regs.r10 = w.total - w.done;  // The kernel has advanced the offset.
@@ -87,10 +109,8 @@ std::optional<user_regs_struct> push_rest_frame(const LongWrite& w, uint64_t vds
                     .return_to = w.regs.rip,
                     .done = w.done};
     auto regs = w.regs;
-    regs.rax = frame.nr;
-    regs.orig_rax = ~uint64_t{0};
+    point_at_call(regs, vdso + rest_call_offset(), frame.nr, call_arguments(regs));
     regs.rsp -= OMX_REST_DEPTH;
-    regs.rip = vdso + rest_call_offset();
     if (w.pieces.empty()) {
         skip_what_is_done(w, regs);
     } else if (!plan_pieces(w, memory, frame, regs)) {
@@ -104,10 +124,7 @@ user_regs_struct pop_rest_frame(user_regs_struct regs, uint64_t vdso, GuestMemor
     RestFrame frame;
     if (!is_behind_rest_call(regs.rip, vdso) || !read_object(memory, regs.rsp, frame)) return regs;
     regs.rax += frame.done;
-    regs.rdi = frame.args[0];
-    regs.rsi = frame.args[1];
-    regs.rdx = frame.args[2];
-    regs.r10 = frame.args[3];
+    std::tie(regs.rdi, regs.rsi, regs.rdx, regs.r10) = std::tuple_cat(frame.args);
     regs.rip = frame.return_to;
     regs.rsp += OMX_REST_DEPTH;
     return regs;
@@ -125,7 +142,7 @@ user_regs_struct return_from_rest(user_regs_struct regs, uint64_t vdso, GuestMem
 }
 
 bool is_behind_rest_call(uint64_t rip, uint64_t vdso) {
-    return vdso && rip == vdso + rest_call_offset() + kSyscallBytes;
+    return vdso && rip == vdso + rest_call_offset() + abi::kSyscallBytes;
 }
 
 uint64_t rest_call_offset() {

@@ -19,6 +19,11 @@ struct LongWrite {
     uint64_t total = 0, done = 0;
 };
 
+// Empty if there are too many, or if they cannot be read.
+std::vector<iovec> iovecs_at(GuestMemory&, uint64_t address, uint64_t count);
+// The registers must stand behind a transfer that has moved bytes. Returns nothing if it has moved all.
+std::optional<LongWrite> unfinished_transfer(const user_regs_struct&, GuestMemory&);
+
 // Turns the arguments of a call without iovecs into those of its rest.
 void skip_what_is_done(const LongWrite&, user_regs_struct&);
 // Writes a frame to the thread's stack, and returns the registers in front of the rest. The frame holds the count so

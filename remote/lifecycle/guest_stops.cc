@@ -57,7 +57,6 @@ void GuestStops::on_stop(Thread& t, int status) {
     follow_rewritten_site(t);
     if (t.injected) return injector_.on_injected_stop(t, status);
     if (t.mask_behind_handing_back && masks_.hands_back(t, status)) return;
-    if (t.process->landing && source_.is_landing(t, status)) return;
     if (t.process->arrival) return;                           // until home says that it may go on
     int entering_handler = std::exchange(t.entering_handler, 0);
     switch (event) {
@@ -81,6 +80,7 @@ void GuestStops::on_trace_stop(Thread& t) {
     if (!tracee::registers(t.tid, t.at_stop)) return;
     auto nr = static_cast<uint32_t>(t.at_stop.orig_rax);
     OMX_DEBUG("{}: {} held", t.tid.value, call_name(nr));
+    if (nr == SYS_rt_sigreturn && t.process->stage != Process::Stage::running) return restorer_.start_image(t);
     if (t.process->homing && !clones_.has_to_clone(t)) return note_held_wait(t), injector_.rerun_held_call(t);             // at home
     if (nr == SYS_mremap && split_remaps_.should_go_home(t)) {
         source_.bring_home(*t.process, "it remaps memory that is in several pieces on its node", "");

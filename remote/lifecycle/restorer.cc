@@ -11,6 +11,7 @@
 
 #include "loader/image/hard_limits.h"
 #include "loader/image/remote_regions.h"
+#include "loader/image/thread_state.h"
 #include "loader/procfs/proc_files.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
@@ -24,6 +25,7 @@
 #include "remote/forwarding/time/timekeeper.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/links/home/home_session.h"
+#include "remote/links/home/one_way_calls.h"
 #include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
 #include "remote/process/records/guest_injector.h"
@@ -214,15 +216,15 @@ void Restorer::start_waiting_stubs() {
 // time, and sent home.
 bool Restorer::has_room_for_stub() {
     auto* last = guests_.process(surplus_);
-    bool is_passing = last && (last->stage != Process::Stage::running || last->landing || last->homing);
+    bool is_passing = last && (last->stage != Process::Stage::running || last->homing);
     return !is_passing || setup_.tasks.allows(guests_.thread_count());
 }
 
 // Of a new program.
 void Restorer::send_home_if_unwelcome(Process& p, bool is_exec) {
-    if (!is_exec && setup_.tasks.is_closed()) return source_.on_come({p.pid, std::string(kClosed)});
-    if (!is_exec && p.pid == surplus_) return source_.on_come({p.pid, std::string(kTooManyProcesses)});
-    if (!p.folds_cpus && !setup_.scheduling->can_confine()) source_.on_come({p.pid, std::string(kNeedsRealCpuNumbers)});
+    if (!is_exec && setup_.tasks.is_closed()) return source_.bring_home(p, std::string(kClosed), "");
+    if (!is_exec && p.pid == surplus_) return source_.bring_home(p, std::string(kTooManyProcesses), "");
+    if (!p.folds_cpus && !setup_.scheduling->can_confine()) source_.bring_home(p, std::string(kNeedsRealCpuNumbers), "");
 }
 
 // To make a process takes about as long as to take an image. If this fails, it will be tried, and told, with the image.
@@ -286,7 +288,7 @@ void Restorer::on_stub_exec_stop(Thread& t) {
 // Calls of a stub: it asks for its plan, makes its own calls natively, and says when all is in place.
 void Restorer::on_stub_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
-    if (nr == kStubReady) return start_image(p, notification, args);
+    if (nr == kStubReady) return on_stub_ready(p, notification, args);
     if (nr != kStubWantsPlan) { p.listener->proceed(notification); return; }
     if (auto watch = static_cast<int64_t>(args[1]); setup_.precopy && setup_.write_tracking && watch >= 0)
         p.userfault = take_descriptor(t.tid, static_cast<int>(watch)).value_or(UniqueFd());
@@ -346,19 +348,23 @@ std::array<uint32_t, 4> ids_of(View auxv) {
 }
 }  // namespace
 
-void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& args) {
+void Restorer::on_stub_ready(Process& p, uint64_t notification, const CallArgs& args) {
+    if (args[0] == 0) return void(p.listener->answer(notification, 0));
+    auto r = restore_of(p.pid);
+    auto operation = r && r->plan && args[1] < r->plan->operations.size() ? r->plan->operations[args[1]].text() : fmt::format("operation {}", args[1]);
+    image_failed(p.pid, fmt::format("{}: {}", operation, std::strerror(static_cast<int>(-static_cast<int64_t>(args[0])))));
+}
+
+// The stub has unmapped its plan, and is held at its last call. Its thread gets the program's registers in place of that.
+void Restorer::start_image(Thread& t) {
+    auto& p = *t.process;
     auto it = restores_.find(p.pid);
-    if (it == restores_.end() || !it->second->plan)
-        return image_failed(p.pid, "the stub was ready before it had a plan");
+    if (it == restores_.end() || !it->second->plan) return image_failed(p.pid, "the stub was ready before it had a plan");
     auto& r = *it->second;
-    if (args[0] != 0) {
-        auto operation =
-            args[1] < r.plan->operations.size() ? r.plan->operations[args[1]].text() : fmt::format("operation {}", args[1]);
-        return image_failed(
-            p.pid, fmt::format("{}: {}", operation, std::strerror(static_cast<int>(-static_cast<int64_t>(args[0])))));
-    }
+    auto first = r.image.threads.front();
+    first.regs.orig_rax = abi::kNoCall;
+    if (!write_thread(t.tid, first) || (r.arrives && !leave_call(t))) return image_failed(p.pid, "its registers can't be set on this node");
     apply_limits(p.pid, r.image.limits);
-    auto& first = r.image.threads.front();
     setup_.scheduling->apply(first.tid, first.scheduling, p.folds_cpus);
     bool is_exec = r.is_exec;
     // Not sooner: until its exec the stub shares the worker's memory, and with that its oom_score_adj.
@@ -367,7 +373,6 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
     restoring_ends(p);
     p.birth.reset();
     p.stage = Process::Stage::running;
-    auto& t = *guests_.thread(HomeTid(p.pid.value));
     t.mask = t.mask_at_home = first.blocked;
     p.memory.replaced(p.space);
     for (size_t i = 0; i < r.files.size(); i++)
@@ -383,7 +388,6 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
         r.image.files, [&](auto& f) { return f.device == 0 || is_remote(f) || shared_copies_.find(f.handle); });
     p.ours = std::move(r.plan->ours), p.system_call = r.plan->system_call, p.scratch = r.plan->scratch,
     p.clocks = r.plan->clocks, p.vdsos = r.plan->vdsos;
-    p.landing.emplace().way_in = r.plan->way_in;
     p.rooms.reset(), p.going_ahead.reset();
     p.ids.reset();
     if (!r.arrives) p.ids = ids_of(r.image.auxv);
@@ -391,10 +395,12 @@ void Restorer::start_image(Process& p, uint64_t notification, const CallArgs& ar
     if (r.arrives) p.arrival = arrival_of(r);
     restores_.erase(it);
     OMX_DEBUG("{}: {}", p.pid.value, p.arrival ? "has room" : "runs");
-    if (p.arrival) interrupt(t);
-    else link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
-    p.listener->answer(notification, 0);
-    if (!p.arrival) send_home_if_unwelcome(p, is_exec);
+    if (p.arrival && !p.arrival->lazy.empty()) return mappings_.watch_arrivals_files(p);
+    if (p.arrival) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, {}});
+    link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
+    one_way_.tell_signals_are_here(p);             // This stop has taken along an interrupt for a ping.
+    send_home_if_unwelcome(p, is_exec);
+    injector_.resume(t);
 }
 
 // A process that is being built up here will map it.

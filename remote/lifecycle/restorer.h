@@ -76,6 +76,7 @@ public:
     void image_failed(HomePid, const std::string& why);
     void on_stub_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     void on_stub_exec_stop(Thread&);
+    void start_image(Thread&);
     void request_exec(Thread&);
     void on_exec_event(Thread&);
     Restore* restore_of(HomePid pid) const {
@@ -94,10 +95,10 @@ private:
     void image_complete(Restore&);
     bool has_room_for_stub();
     Status start_stub(HomePid, InnerPid);
+    void on_stub_ready(Process&, uint64_t notification, const CallArgs&);
     void send_home_if_unwelcome(Process&, bool is_exec);
     void hand_plan(Process&, uint64_t notification);
     Status hand_plan(Process&, Restore&, uint64_t notification);
-    void start_image(Process&, uint64_t notification, const CallArgs&);
     void exec_stub(Thread&);
 
     const WorkerSetup& setup_;

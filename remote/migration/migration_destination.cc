@@ -23,6 +23,7 @@
 #include "loader/os/task_status.h"
 #include "loader/restore/restore.h"
 #include "loader/tracing/next_stop.h"
+#include "loader/tracing/thread_steps.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
 #include "remote/base/debug.h"
@@ -35,6 +36,7 @@
 #include "remote/lifecycle/restorer.h"
 #include "remote/links/home/home_session.h"
 #include "remote/process/records/arrivals.h"
+#include "remote/process/records/guest_calls.h"
 #include "remote/process/records/guest_injector.h"
 #include "remote/process/records/guest_registry.h"
 #include "remote/process/records/worker_setup.h"
@@ -104,7 +106,7 @@ void MigrationDestination::on_arrival(const ArrivalFrame& frame) {
 
 void MigrationDestination::on_pages(const PagesFrame& pages) {
     auto p = guests_.process(pages.pid);
-    if (!p || p->killed || !p->arrival || p->landing) return;
+    if (!p || p->killed || !p->arrival) return;
     p->memory.through(HomeTid(p->pid.value));
     if (!pages.data.empty() && !fill(*p, pages.address, pages.data))
         return restorer_.image_failed(p->pid, fmt::format("its memory at {:x} can't be written", pages.address));
@@ -125,9 +127,8 @@ bool fill(GuestProcess& p, uint64_t address, View data) {
 void MigrationDestination::make_threads(Process& p) {
     auto& leader = *guests_.thread(HomeTid(p.pid.value));
     auto& threads = p.arrival->threads;
-    if (threads.size() > 1)
-        if (auto made = make_threads(leader, std::span(threads).subspan(1)); !made)
-            return restorer_.image_failed(p.pid, made.error().what);
+    for (auto& s : std::span(threads).subspan(1))
+        if (auto made = make_thread(leader, s); !made) return restorer_.image_failed(p.pid, made.error().what);
     if (!write_thread(leader.tid, threads.front())) return restorer_.image_failed(p.pid, "its registers can't be set on this node");
     for (auto& s : threads)
         if (s.rseq && p.folds_cpus) keep_rseq_unregistered(*guests_.thread(s.tid), {s.rseq, s.rseq_size, s.rseq_signature});
@@ -137,58 +138,23 @@ void MigrationDestination::make_threads(Process& p) {
     link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
 }
 
-namespace {
-
-// Until the filter holds it at a call.
-bool run_to_held_call(HomeTid tid) {
-    std::optional<int> status = 0;
-    while (status && *status >> 16 != PTRACE_EVENT_SECCOMP) status = tracee::request(PTRACE_CONT, tid) ? take_stop(tid) : std::nullopt;
-    return status.has_value();
-}
-
-}  // namespace
-
-// There may be thousands, and each stop of a thread costs two switches of the CPU. So the main one stops once for each:
-// where its filter holds the clone. Behind it the landing code calls rt_sigreturn, which is held, too, and becomes the next
-// clone. That the new ones are traced CLONE_PTRACE says, without an event.
-Status MigrationDestination::make_threads(Thread& leader, std::span<const ThreadState> threads) {
-    auto gone = [] { return fail("its main thread has ended"); };
-    user_regs_struct regs;
-    if (!tracee::registers(leader.tid, regs) || !tracee::set_signal_mask(leader.tid, ~uint64_t{0})) return gone();
-    regs.rip = leader.process->system_call, regs.rax = SYS_rt_sigreturn, regs.orig_rax = ~uint64_t{0};
-    bool held = tracee::set_registers(leader.tid, regs) &&
-                tracee::request(PTRACE_SETOPTIONS, leader.tid, 0, tracee::kGuestOptions & ~PTRACE_O_TRACECLONE) &&
-                run_to_held_call(leader.tid);
-    if (!held) return gone();
-    for (auto& s : threads) OMX_TRY(make_thread(leader, s));
-    bool out = leave_call(leader) && tracee::request(PTRACE_SETOPTIONS, leader.tid, 0, tracee::kGuestOptions);
-    return out ? Status{} : gone();
-}
-
 // A thread's registers are to be set at a stop outside of any call.
 bool leave_call(GuestThread& t) {
     user_regs_struct regs;
     if (!tracee::registers(t.tid, regs)) return false;
     regs.orig_rax = ~uint64_t{0};
-    return tracee::set_registers(t.tid, regs) && tracee::interrupt(t.tid) && tracee::request(PTRACE_CONT, t.tid) && take_stop(t.tid);
+    return tracee::set_registers(t.tid, regs) && guest_runner().stop_where_calls_restart(t.tid);
 }
 
 Status MigrationDestination::make_thread(Thread& leader, const ThreadState& s) {
-    constexpr uint64_t flags = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD | CLONE_SYSVSEM |
-                               CLONE_SETTLS | CLONE_PTRACE;
+    constexpr uint64_t flags = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD | CLONE_SYSVSEM;
     auto& p = *leader.process;
     if (guests_.thread(s.tid)) return fail(fmt::format("the number {} is taken on this node", s.tid.value));
     NewIds ids{s.tid.value, p.container.here.get()};
     if (p.container) ids.inner = p.arrival->inner_tids.at(static_cast<size_t>(&s - p.arrival->threads.data()));
     families_.vacate(ids);
     OMX_TRY(ids.choose(setup_.ns_last_pid.get()));
-    user_regs_struct regs{};
-    bool made = tracee::registers(leader.tid, regs);
-    regs.rip = p.system_call + 2, regs.orig_rax = SYS_clone;
-    regs.rdi = flags | (s.clear_child_tid ? CLONE_CHILD_CLEARTID : 0);
-    regs.rsi = regs.rdx = 0, regs.r10 = s.clear_child_tid, regs.r8 = s.regs.fs_base;
-    made = made && tracee::set_registers(leader.tid, regs) && run_to_held_call(leader.tid) && take_stop(s.tid) &&
-           tracee::request(PTRACE_SETOPTIONS, s.tid, 0, tracee::kGuestOptions);
+    bool made = inject_clone(leader, {flags}) == s.tid && take_stop(s.tid);
     if (!made) return fail(fmt::format("this node can't make a thread with the number {}", s.tid.value));
     auto& t = guests_.add_thread(p, s.tid, ids.inner);
     t.mask = t.mask_at_home = s.blocked;
@@ -196,30 +162,21 @@ Status MigrationDestination::make_thread(Thread& leader, const ThreadState& s) {
     return set_up_thread(t, s);
 }
 
-bool write_scratch(GuestProcess& p, View data) {
-    auto& memory = p.arrival->written;             // to open it takes as long as the calls that it is for
-    if (!memory) memory.reset(open(fmt::format("/proc/{}/mem", p.pid.value).c_str(), O_WRONLY | O_CLOEXEC));
-    return pwrite(memory.get(), data.data(), data.size(), static_cast<off_t>(p.scratch)) == std::ssize(data);
-}
-
 // What only the thread itself can tell the kernel, then what a tracer can.
 static Status set_up_thread(GuestThread& t, const ThreadState& s) {
     auto& p = *t.process;
-    struct {
-        stack_t stack{};
-        std::array<ListedCall, 3> calls;
-    } data;
-    size_t count = 0;
-    data.stack.ss_sp = reinterpret_cast<void*>(s.altstack_sp), data.stack.ss_size = s.altstack_size,
-    data.stack.ss_flags = s.altstack_flags;
-    if (s.altstack_size) data.calls[count++] = {SYS_sigaltstack, {p.scratch, 0}};
-    if (s.robust_list) data.calls[count++] = {SYS_set_robust_list, {s.robust_list, s.robust_list_size}};
-    if (s.rseq && !p.folds_cpus) data.calls[count++] = {SYS_rseq, {s.rseq, s.rseq_size, 0, s.rseq_signature | kOurOwnRseq}};
+    const auto stack = alternate_stack_of(s);
+    auto calls = restoring_thread(s, p.scratch);
+    std::erase_if(calls, [&](auto& call) { return (call.nr == SYS_sigaltstack && !s.altstack_size) || (call.nr == SYS_rseq && p.folds_cpus); });
+    for (auto& call : calls)
+        if (call.nr == SYS_rseq) call.args[3] |= kOurOwnRseq;
     // sigaltstack fails for a thread that is on its signal stack, as its handler or the thread that has made it may be.
     if (user_regs_struct regs{}; s.altstack_size && tracee::registers(t.tid, regs)) regs.rsp = 0, tracee::set_registers(t.tid, regs);
-    bool fine = count == 0 || (write_scratch(p, std::as_bytes(std::span(&data, 1))) &&
-                               make_calls(t, p.scratch + offsetof(decltype(data), calls), count) >= 0);
-    if (!fine || !write_thread(t.tid, s)) return fail(fmt::format("thread {} can't be set up here", t.tid.value));
+    p.memory.through(t.tid);
+    bool fine = !s.altstack_size || p.memory.write_forced(GuestAddr(p.scratch), object_bytes(stack));
+    auto thread = injector_for(t.tid, p);
+    thread.call_all(calls);
+    if (!fine || !thread.status() || !write_thread(t.tid, s)) return fail(fmt::format("thread {} can't be set up here", t.tid.value));
     return {};
 }
 
@@ -283,13 +240,11 @@ bool MigrationDestination::sleeps_on(Thread& t, const ThreadState& s, int64_t si
         regs.rax = SYS_clock_nanosleep, regs.rdi = CLOCK_MONOTONIC, regs.rsi = TIMER_ABSTIME;
         regs.rdx = t.process->clocks + lent->offset(), regs.r10 = 0;
     }
-    if (!tracee::set_registers(t.tid, regs)) return false;
-    for (std::optional<int> status = 0; *status >> 8 != (SIGTRAP | 0x80);)         // an interrupt may come first
-        if (!tracee::request(PTRACE_SYSCALL, t.tid) || !(status = take_stop(t.tid))) return false;
+    if (!tracee::set_registers(t.tid, regs) || !guest_runner().reach_call_stop(t.tid)) return false;
     t.lent_moment = std::move(lent);
     auto& r = s.regs;
     t.sleep = {r.rip + 2,
-               {r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9},
+               call_arguments(r),
                steady_clock::now() + nanoseconds(until - clocks_.monotonic()),
                s.sleep_rest,
                true,
@@ -316,8 +271,7 @@ bool MigrationDestination::sleep_broken_off(Thread& t, user_regs_struct& regs) {
         if (s.sleep_rest) t.process->memory.write(GuestAddr(s.sleep_rest), std::as_bytes(std::span(&rest, 1)));
         return false;
     }
-    s.regs.rax = std::exchange(s.regs.orig_rax, ~uint64_t{0});
-    s.regs.rip -= 2;
+    rewind_call(s.regs);
     return sleeps_on(t, s, clocks_.monotonic());
 }
 

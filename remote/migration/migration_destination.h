@@ -57,7 +57,6 @@ public:
     void on_arrival(const ArrivalFrame&);
     void on_pages(const PagesFrame&);
     void make_threads(Process&);
-    Status make_threads(Thread& leader, std::span<const ThreadState>);
     void on_go_on(const KillFrame&);
     bool sleep_broken_off(Thread&, user_regs_struct&);
     void take_early_expects();
@@ -94,7 +93,6 @@ private:
 
 bool fill(GuestProcess&, uint64_t address, View);
 bool leave_call(GuestThread&);
-bool write_scratch(GuestProcess&, View);
 void put_into_call(const GuestThread&, user_regs_struct&);
 bool ends_what_it_met(const GuestThread&, user_regs_struct&, const siginfo_t&);
 

@@ -21,6 +21,7 @@
 
 #include "loader/blobs.h"
 #include "loader/dump/guest_capture.h"
+#include "loader/image/protection_keys.h"
 #include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
 #include "loader/os/vdso_symbols.h"
@@ -28,6 +29,7 @@
 #include "loader/restore/restore.h"
 #include "loader/tracing/next_stop.h"
 #include "loader/tracing/resumed_call.h"
+#include "loader/tracing/thread_steps.h"
 #include "loader/vdso/leave_vdsos.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
@@ -46,6 +48,7 @@
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/migration/migration_destination.h"
+#include "remote/process/records/guest_calls.h"
 #include "remote/process/records/guest_injector.h"
 #include "remote/process/records/guest_registry.h"
 #include "remote/process/records/homing.h"
@@ -170,41 +173,7 @@ bool MigrationSource::forget_ended_leader(Thread& t) {
 void MigrationSource::on_come(const ComeFrame& frame) {
     auto p = guests_.process(frame.pid);
     if (!p && clones_.is_cloning()) signals_.keep_until_born(frame);
-    if (!p || p->stage != Process::Stage::running) return;
-    if (!p->landing) return begin_way_home(*p, frame.reason);
-    p->landing->come = frame.reason;
-    if (auto leader = guests_.thread(HomeTid(p->pid.value))) interrupt(*leader);
-}
-
-// Whoever has just been built up runs code of ours for a moment, which isn't a part of it. That is over at its first
-// call, or outside of it at a stop. True: this stop has been seen to, it is on its way a step further.
-bool MigrationSource::is_landing(Thread& t, int status) {
-    auto& p = *t.process;
-    user_regs_struct regs;
-    if (!tracee::registers(t.tid, regs)) return false;
-    auto inside = [&](auto& range) { return range.start <= regs.rip && regs.rip < range.end; };
-    bool stepped = std::exchange(p.landing->stepped, false) && status >> 8 == SIGTRAP;
-    bool arrives = p.arrival != nullptr;
-    if (std::ranges::any_of(p.landing->way_in, inside)) {
-        if (!p.landing->come && !arrives) return false;
-        // An interrupt would come before the next instruction, a step over rt_sigreturn would leave its flag behind.
-        if (status >> 16 == PTRACE_EVENT_SECCOMP) return rest_behind_call(t), true;
-        uint64_t mask = 0;
-        if (tracee::signal_mask(t.tid, mask)) tracee::set_signal_mask(t.tid, mask & tracee::kAllButTrap);
-        p.landing->stepped = tracee::request(PTRACE_SINGLESTEP, t.tid);
-        return true;
-    }
-    has_landed(p);
-    if (stepped && !arrives) injector_.resume(t);
-    return stepped || arrives;
-}
-
-void MigrationSource::has_landed(Process& p) {
-    auto landed = *std::exchange(p.landing, std::nullopt);
-    if (p.arrival) be_first_to_die(p.pid, true);
-    if (p.arrival && !p.arrival->lazy.empty()) return mappings_.watch_arrivals_files(p);
-    if (p.arrival) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, {}});
-    if (landed.come) bring_home(p, *landed.come, "");
+    if (p && p->stage == Process::Stage::running) begin_way_home(*p, frame.reason);
 }
 
 void MigrationSource::stop_for_home(Thread& t) {
@@ -488,36 +457,20 @@ void MigrationSource::collect_pending(Process& p, Image& image) {
 Status MigrationSource::ask_the_kernel(Process& p, GuestCapture& capture) {
     auto& image = capture.image;
     if (!p.system_call || !capture.scratch) return fail("it has no memory that could be written to");
-    uint64_t instruction = p.system_call, scratch = capture.scratch;
-    std::array<std::byte, 64> before{};
-    p.memory.through(HomeTid(*p.threads.begin()));
-    if (p.memory.read(GuestAddr(scratch), before) != before.size()) return fail("its memory can't be read");
-    auto first = guests_.thread(HomeTid(*p.threads.begin()));
-    if (auto brk = make_call(*first, instruction, SYS_brk, {0}); brk && *brk > 0)
-        image.mm.brk = std::max(image.mm.start_brk, static_cast<uint64_t>(*brk));
-    image.keys = ask_for_keys(*first);
-    struct {
-        stack_t stack{};
-        uint64_t exit_word = 0;
-    } answers;
-    const std::array<ListedCall, 2> questions{
-        {{SYS_sigaltstack, {0, scratch}},
-         {SYS_prctl, {PR_GET_TID_ADDRESS, scratch + offsetof(decltype(answers), exit_word)}}}};
-    auto into = std::as_writable_bytes(std::span(&answers, 1));
-    if (!p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span(questions))))
-        return fail("its memory can't be written");
+    auto first = injector_for(HomeTid(*p.threads.begin()), p);
+    first.use_scratch(capture.scratch);
+    const auto before = first.get<std::array<std::byte, sizeof(ThreadAnswers)>>();
+    OMX_TRY(first.status());
+    if (auto brk = first.call(SYS_brk, 0); brk > 0) image.mm.brk = std::max(image.mm.start_brk, static_cast<uint64_t>(brk));
+    image.keys = keys_told(first.call_all(asking_for_keys()));
     for (auto& s : image.threads) {
-        bool told = make_calls(*guests_.thread(s.tid), p.scratch, questions.size()) >= 0;
-        p.memory.through(s.tid);
-        if (!told || p.memory.read(GuestAddr(scratch), into) != into.size())
-            return fail("its alternate signal stack can't be asked for");
-        s.altstack_sp = reinterpret_cast<uint64_t>(answers.stack.ss_sp), s.altstack_size = answers.stack.ss_size;
-        s.altstack_flags = answers.stack.ss_flags & ~SS_ONSTACK;
-        s.clear_child_tid = answers.exit_word;
+        auto thread = injector_for(s.tid, p);
+        thread.call_all(asking_about_thread(capture.scratch));
+        OMX_TRY(thread.status());
+        note_answers(s, first.get<ThreadAnswers>());
     }
-    p.memory.through(HomeTid(*p.threads.begin()));
-    if (p.memory.write(GuestAddr(scratch), before) != before.size()) return fail("its memory can't be written");
-    return {};
+    first.put(before);
+    return first.status();
 }
 
 // By the child of a vfork that has gone home, into the memory that its parent will go on with here; or by calls that were over

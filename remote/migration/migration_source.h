@@ -51,8 +51,6 @@ public:
     bool has_next_program(HomePid) const;
     void bring_who_is_alone();
     void on_come(const ComeFrame&);
-    bool is_landing(Thread&, int status);
-    void has_landed(Process&);
     void begin_on_the_way(Thread&, uint64_t notification, uint32_t nr, const CallArgs&);
     void join_homing(Process& parent, Process& child);
     void rest(Thread&, Resume);

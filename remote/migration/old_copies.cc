@@ -7,10 +7,9 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "loader/restore/restore.h"
 #include "remote/forwarding/signals/signal_delivery.h"
 #include "remote/migration/migration_source.h"
-#include "remote/process/records/guest_injector.h"
+#include "remote/process/records/guest_calls.h"
 #include "remote/process/records/homing.h"
 
 namespace omx {
@@ -37,15 +36,12 @@ void MigrationSource::on_kill_old_copy(const KillFrame& frame) {
 void MigrationSource::cancel_exit_effects(Process& p) {
     // The exit word of a vfork child is in its parent's memory, where it has to be cleared.
     if (p.killed || p.lender.value || p.threads.empty() || shared_memory_of(p.pid).empty()) return;
-    const std::array<ListedCall, 2> calls{
-        {{SYS_set_robust_list, {0, sizeof(robust_list_head)}}, {SYS_set_tid_address, {0}}}};
+    const SystemCalls calls{{SYS_set_robust_list, {0, sizeof(robust_list_head)}}, {SYS_set_tid_address, {0}}};
     p.memory.through(HomeTid(*p.threads.begin()));
-    const bool at_rest = p.stage == Process::Stage::running && !p.landing;
-    const bool listed = at_rest && p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span(calls)));
-    for (const pid_t tid : p.threads) {
-        auto& thread = *guests_.thread(HomeTid(tid));
-        if (!listed || !make_calls(thread, p.scratch, calls.size())) empty_robust_list(p.memory, thread.tid);
-    }
+    const bool at_rest = p.stage == Process::Stage::running;
+    for (const pid_t tid : p.threads)
+        if (!at_rest || injector_for(HomeTid(tid), p).call_all(calls).back() < 0)
+            empty_robust_list(p.memory, HomeTid(tid));
 }
 
 }  // namespace omx

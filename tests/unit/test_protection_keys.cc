@@ -12,7 +12,7 @@ Region region(uint64_t page, uint32_t prot, uint32_t key) {
     return {.start = page << 12, .end = (page + 1) << 12, .prot = prot, .traits = key * trait::first_of_key | trait::dont_fork};
 }
 
-std::vector<uint64_t> arguments(const std::vector<KeyCall>& calls, uint32_t nr, size_t which) {
+std::vector<uint64_t> arguments(const SystemCalls& calls, uint32_t nr, size_t which) {
     std::vector<uint64_t> all;
     for (auto& call : calls)
         if (call.nr == nr) all.push_back(call.args[which]);

@@ -1,4 +1,7 @@
 // The machinery behind test_restore.cc; see restored.h.
+#include "loader/image/thread_state.h"
+#include "loader/tracing/next_stop.h"
+#include "loader/tracing/tracee.h"
 #include "tests/unit/restored.h"
 #include "remote/base/guest_clocks.h"
 #include <array>
@@ -86,7 +89,7 @@ Result<Captured> capture_stopped(pid_t pid) {
 
 // Numbers that a real worker would be asked about; their answer here is "go on".
 constexpr uint32_t kAsked[] = {kStubWantsPlan, kStubReady, SYS_prctl, SYS_personality, SYS_close_range, SYS_prlimit64,
-                               SYS_rt_sigaction};
+                               SYS_rt_sigaction, SYS_rt_sigreturn};
 
 int install_filter() {
     std::vector<sock_filter> code = {BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr))};
@@ -117,7 +120,7 @@ int install_filter() {
 
 class StubRun {
 public:
-    StubRun(const Plan& plan, Outcome& outcome) : plan_(plan), outcome_(outcome) {}
+    StubRun(const Plan& plan, const ThreadState& thread, Outcome& outcome) : plan_(plan), thread_(thread), outcome_(outcome) {}
 
     void run(uint64_t stack_bytes, const Variant& variant) {
         int output[2], report[2];
@@ -173,7 +176,16 @@ private:
         for (int fd : {0, 1, 2}) add_fd(n, output_.get(), fd);
     }
 
+    // The interrupt ends the notification.
+    void set_thread() {
+        HomeTid tid(pid_);
+        bool is_set = tracee::seize_guest(tid) && tracee::interrupt(tid) && take_stop(tid) &&
+                      write_thread(tid, *std::exchange(thread_, std::nullopt)) && tracee::detach(tid);
+        if (!is_set) outcome_.error = "its thread cannot be set", ::kill(pid_, SIGKILL);
+    }
+
     void answer(const seccomp_notif& n) {
+        if (n.data.nr == SYS_rt_sigreturn && thread_) return set_thread();
         seccomp_notif_resp r = {.id = n.id, .val = 0, .error = 0, .flags = 0};
         auto nr = static_cast<uint32_t>(n.data.nr);
         if (nr == kStubWantsPlan) give_plan(n);
@@ -199,6 +211,7 @@ private:
     }
 
     const Plan& plan_;
+    std::optional<ThreadState> thread_;     // until it has been set
     Outcome& outcome_;
     pid_t pid_ = 0;
     UniqueFd listener_, output_;
@@ -284,7 +297,7 @@ Outcome restore(const Captured& c, const Variant& variant) {
     outcome.plan_us = since_us(start);
     if (!plan) return outcome.error = plan.error().what, outcome;
     outcome.operations = plan->operations.size();
-    StubRun(*plan, outcome).run(image->limits.stack_soft, variant);
+    StubRun(*plan, image->threads[0], outcome).run(image->limits.stack_soft, variant);
     return outcome;
 }
 

@@ -7,7 +7,7 @@
 #include "loader/os/memory_left.h"
 #include "loader/tracing/next_stop.h"
 #include "protocol/base/monotonic.h"
-#include "remote/process/records/guest_injector.h"
+#include "remote/process/records/guest_calls.h"
 #include "remote/process/records/worker_setup.h"
 
 namespace omx {
@@ -15,30 +15,14 @@ namespace {
 
 constexpr double kShortageSeconds = 600;
 
-// Returns the child, or 0. The thread passes the filter's stop and the fork's event, and ends behind its step.
-pid_t step_through_fork(const GuestThread& t) {
-    user_regs_struct regs{};
-    if (!tracee::registers(t.tid, regs) || !tracee::set_signal_mask(t.tid, tracee::kAllButTrap)) return 0;
-    regs.rip = t.process->system_call, regs.rax = SYS_clone, regs.orig_rax = ~uint64_t{0};
-    regs.rdi = CLONE_PARENT | CLONE_FILES | SIGCHLD, regs.rsi = 0;
-    if (!tracee::set_registers(t.tid, regs)) return 0;
-    unsigned long child = 0;
-    while (auto status = tracee::request(PTRACE_SINGLESTEP, t.tid) ? take_stop(t.tid) : std::nullopt) {
-        if (tracee::event_of(*status) == PTRACE_EVENT_FORK) tracee::event_message(t.tid, child);
-        if (tracee::event_of(*status) == 0 && WSTOPSIG(*status) != SIGSTOP) break;
-    }
-    return static_cast<pid_t>(child);
-}
-
 // A fork's copy of locked memory is not locked, and its shared mappings would outlast the guest's. The daemon knows
 // by the name that this is no guest.
 bool park(HomeTid id, GuestProcess& p, std::span<const Region> regions) {
-    GuestThread child{.tid = id};
+    auto child = injector_for(id, p);
     for (const auto& region : regions)
         if (region.kind >= RegionKind::shared_anonymous || (region.traits & trait::locked))
-            if (make_call(child, p.system_call, SYS_munmap, {region.start, region.end - region.start}) != 0)
-                return false;
-    return make_call(child, p.system_call, SYS_prctl, {PR_SET_NAME, p.scratch, 0, kWorkersOwnCall}) == 0;
+            if (child.call(SYS_munmap, region.start, region.end - region.start) != 0) return false;
+    return child.call(SYS_prctl, PR_SET_NAME, p.scratch, 0, kWorkersOwnCall) == 0;
 }
 
 }  // namespace
@@ -69,7 +53,7 @@ std::optional<HomeTid> Snapshots::take(GuestThread& t, std::span<const Region> r
     if (!id || !p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span("stub"))) ||
         !NewIds::of_helper(*id, p.container.here.get()).choose(setup_.ns_last_pid.get()))
         return std::nullopt;
-    pid_t made = step_through_fork(t);
+    pid_t made = inject_clone(t, {CLONE_PARENT | CLONE_FILES | SIGCHLD}).value;
     if (made != *id || !take_stop(HomeTid(made)) || !park(HomeTid(made), p, regions)) {
         kill_and_reap(made ? made : *id);  // A parent that is killed in its fork reports no child.
         return std::nullopt;

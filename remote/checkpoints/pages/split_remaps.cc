@@ -31,7 +31,7 @@ bool SplitRemaps::should_go_home(GuestThread& t) {
     const auto& regs = t.at_stop;
     bool only_shrinks = regs.rdx <= regs.rsi && !(regs.r10 & ~uint64_t{MREMAP_MAYMOVE});
     p.memory.through(t.tid);
-    return !only_shrinks && p.stage == GuestProcess::Stage::running && !p.landing && !have_tried_.contains(p.pid) &&
+    return !only_shrinks && p.stage == GuestProcess::Stage::running && !have_tried_.contains(p.pid) &&
            p.memory.is_split(regs.rdi, regs.rsi) && would_be_one_mapping(t.tid, regs.rdi, regs.rsi) &&
            have_tried_.insert(p.pid).second;
 }

@@ -56,7 +56,7 @@ void GuestLimits::suspend_guests() {
     for (auto pid : pids) {
         auto* p = guests_.process(pid);
         if (!p) continue;
-        p->is_suspended = suspends && runs(*p) && !p->landing && !p->lender.value && !restorer_.restore_of(pid);
+        p->is_suspended = suspends && runs(*p) && !p->lender.value && !restorer_.restore_of(pid);
         signals_.update_freeze(*p);
     }
 }

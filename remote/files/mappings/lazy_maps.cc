@@ -128,7 +128,7 @@ void GuestMappings::watch_arrivals_files(Process& p) {
     auto& t = *guests_.thread(HomeTid(p.pid.value));
     InjectedCall call;
     if (!tracee::registers(t.tid, call.regs) || !tracee::set_signal_mask(t.tid, ~uint64_t{0})) return;     // killed
-    call.regs.rip = p.system_call + sizeof kSyscallInstruction;
+    call.regs.rip = p.system_call + abi::kSyscallBytes;
     t.injected = std::move(call);
     inject(t, SYS_userfaultfd, {O_CLOEXEC | O_NONBLOCK | UFFD_USER_MODE_ONLY}, [this](Thread& thread, int64_t number) {
         auto& process = *thread.process;

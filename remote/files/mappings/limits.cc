@@ -84,8 +84,7 @@ void GuestMappings::follow_limit(Thread& t, const GuestCall& call) {
     if (!p || !is_kept_here(resource) || prlimit(pid.value, static_cast<__rlimit_resource>(resource), nullptr, &here) < 0) return;
     limit(pid, resource, wanted->rlim_cur, wanted->rlim_max);
     auto fits = check_limit(static_cast<int>(resource), *wanted, here.rlim_max);
-    if (fits) return;
-    if (p->stage != Process::Stage::running || p->landing) return source_.on_come({pid, fits.error().what});
+    if (fits || p->stage != Process::Stage::running) return;
     source_.bring_home(*p, fits.error().what, std::string(call_name(call.nr)));
 }
 

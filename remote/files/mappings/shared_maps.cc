@@ -173,7 +173,7 @@ bool GuestMappings::take(const mapping::Stale& stale) {
         return key && key->device == stale.device && key->inode == stale.inode && key->mtime_ns == stale.mtime_ns;
     };
     for (auto& [pid, p] : guests_.processes())
-        if (p->stage == Process::Stage::running && !p->arrival && !p->landing && std::ranges::any_of(maps_of(pid), is_stale))
+        if (p->stage == Process::Stage::running && !p->arrival && std::ranges::any_of(maps_of(pid), is_stale))
             source_.bring_home(*p, "a file that it has mapped has been changed", "mmap");
     return true;
 }

@@ -401,8 +401,6 @@ void SignalDelivery::finish_sigreturn(Thread& t) {
     auto& p = *t.process;
     watch_return_from_handler(t);
     auto vectors = setup_.cpu.signal_vectors();
-    auto is_landing = [&](auto& range) { return range.start <= t.at_stop.rsp && t.at_stop.rsp < range.end; };
-    if (std::ranges::any_of(p.ours, is_landing)) return injector_.resume(t);
     // A frozen thread may leave from where it stands, which must not be behind a call that it has not made.
     if (p.frozen || p.homing) return injector_.rerun_held_call(t);
     if (!vectors) return injector_.resume(t);

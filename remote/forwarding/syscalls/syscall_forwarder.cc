@@ -87,7 +87,6 @@ void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
         injector_.on_injected_call(*t, n.id, nr);
         return;
     }
-    if (t->process->landing) source_.has_landed(*t->process);
     if (t->process->homing) interrupt(*t);                                    // it may have been let go on: see rest
     if (t->process->homing && !goes_ahead_home(*t, nr, args)) {                        // it begins anew at home
         l.answer(n.id, -abi::kErestartNoIntr);

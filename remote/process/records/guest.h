@@ -175,13 +175,8 @@ struct GuestProcess {
     UniqueFd userfault;                           // can watch its memory, and doesn't yet; invalid: none
     std::unique_ptr<GoingAhead> going_ahead;     // it is wanted there, and still runs
     PageRoute route;
-    // Its image has been built up; its thread may still be on the way into its own code. `come`: home wants it then.
-    struct Landing {
-        std::array<AddressRange, 2> way_in;
-        std::optional<std::string> come;
-        bool stepped = false;
-    };
-    std::optional<Landing> landing;
+    struct Landing { bool come = false; };
+    std::optional<Landing> landing;              // never set
     HomePid lender;                              // that waits in vfork until this process executes or ends; 0: none
     std::optional<uint64_t> by_default;          // of such a child: signals with no action of its own
     bool frozen = false;                         // for either of the next two reasons

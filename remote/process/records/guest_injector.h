@@ -5,13 +5,12 @@
 #include <optional>
 
 #include "remote/process/records/guest.h"
+#include "remote/process/records/guest_calls.h"
 
 namespace omx {
 
 // Runs when an injected call has returned.
 using Then = std::function<void(GuestThread&, int64_t result)>;
-
-constexpr uint16_t kSyscallInstruction = 0x050f;
 
 class GuestInjector {
 public:
@@ -38,9 +37,9 @@ private:
 };
 
 void kill_guest(GuestProcess&);
-std::optional<int64_t> make_call(GuestThread&, uint64_t instruction, uint64_t nr, const CallArgs&);
-std::optional<int64_t> make_calls(GuestThread&, uint64_t list, size_t count);
-uint16_t ask_for_keys(GuestThread&);
+inline std::optional<int64_t> make_call(GuestThread& t, uint64_t, uint32_t nr, const CallArgs& args) {
+    return injector_for(t.tid, *t.process).call({nr, args});
+}
 void inject(GuestThread&, uint64_t nr, const CallArgs&, Then);
 void put_in_front_of_held_call(GuestThread&);
 

@@ -39,22 +39,6 @@ bool wants_all(const user_regs_struct& regs) {
     }
 }
 
-// Empty for a call with one buffer.
-std::vector<iovec> iovecs_of(const user_regs_struct& regs, ProcessMemory& memory) {
-    auto args = call_arguments(regs);
-    if (regs.orig_rax == SYS_write || regs.orig_rax == SYS_sendto || regs.orig_rax == SYS_recvfrom) return {};
-    if (regs.orig_rax == SYS_sendmsg || regs.orig_rax == SYS_recvmsg) {
-        msghdr message{};
-        read_object(memory, regs.rsi, message);
-        args[1] = std::bit_cast<uint64_t>(message.msg_iov);
-        args[2] = message.msg_iovlen;
-    }
-    std::vector<iovec> pieces;
-    for (auto [at, bytes] : LongTransfer::buffers_of(args, true, memory))
-        pieces.push_back({std::bit_cast<void*>(at), bytes});
-    return pieces;
-}
-
 }  // namespace
 
 bool is_long_with_control_data(GuestThread& t, uint32_t nr, const CallArgs& args) {
@@ -64,9 +48,8 @@ bool is_long_with_control_data(GuestThread& t, uint32_t nr, const CallArgs& args
     msghdr message{};
     if (!read_object(memory, args[1], message) || message.msg_controllen == 0) return false;
     uint64_t all = 0;
-    for (auto [at, bytes] :
-         LongTransfer::buffers_of({0, std::bit_cast<uint64_t>(message.msg_iov), message.msg_iovlen}, true, memory))
-        all += std::min(bytes, kMaxPayload);
+    for (auto piece : iovecs_at(memory, std::bit_cast<uint64_t>(message.msg_iov), message.msg_iovlen))
+        all += std::min<uint64_t>(piece.iov_len, kMaxPayload);
     return fills_frame(static_cast<int64_t>(std::min(all, kMaxPayload)));
 }
 
@@ -86,21 +69,16 @@ void RestOfTransfer::on_stop(GuestThread& t) {
 
 // A rest that has a rest reuses the frame, because a goroutine's stack has little room to spare.
 void enter_rest(GuestThread& t, uint32_t nr, user_regs_struct& regs) {
-    constexpr uint64_t kLongestTransfer = 0x7ffff000;  // The kernel's MAX_RW_COUNT.
     if (!fills_frame(static_cast<int64_t>(regs.rax))) return;
     auto& p = *t.process;
     p.memory.through(t.tid);
-    LongWrite transfer{.regs = pop_rest_frame(regs, p.vdsos.ours.start, p.memory)};
-    transfer.regs.orig_rax = nr;
+    auto behind = pop_rest_frame(regs, p.vdsos.ours.start, p.memory);
+    behind.orig_rax = nr;
     // The island stays on this node, so the frame must not lead into it.
-    transfer.regs.rip = place_in_program(transfer.regs.rip, p.island.sites).value_or(transfer.regs.rip);
-    if (!wants_all(transfer.regs)) return;
-    transfer.done = transfer.regs.rax;
-    transfer.pieces = iovecs_of(transfer.regs, p.memory);
-    transfer.total = transfer.pieces.empty() ? transfer.regs.rdx : 0;
-    for (const auto& piece : transfer.pieces) transfer.total += piece.iov_len;
-    if (transfer.done >= std::min(transfer.total, kLongestTransfer)) return;
-    if (auto rest = push_rest_frame(transfer, p.vdsos.ours.start, p.memory)) {
+    behind.rip = place_in_program(behind.rip, p.island.sites).value_or(behind.rip);
+    auto transfer = wants_all(behind) ? unfinished_transfer(behind, p.memory) : std::nullopt;
+    if (!transfer) return;
+    if (auto rest = push_rest_frame(*transfer, p.vdsos.ours.start, p.memory)) {
         regs = *rest;
         return;
     }

@@ -31,8 +31,7 @@ bool has_stopped_or_ended(HomeTid tid) {
 
 // From the end of a call to the stop in which `held` was taken. All signals but SIGSTOP are blocked.
 bool enter_again(HomeTid tid, user_regs_struct held, bool& has_met_sigstop) {
-    held.rax = std::exchange(held.orig_rax, ~uint64_t{0});
-    held.rip -= 2;
+    rewind_call(held);
     if (!tracee::set_registers(tid, held)) return false;
     for (;;) {
         auto status = tracee::resume(tid) ? take_stop(tid) : std::nullopt;

@@ -12,7 +12,6 @@
 #include <thread>
 
 #include "loader/image/cpu_needs.h"
-#include "loader/image/thread_state.h"
 #include "loader/os/memory_left.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/stderr.h"
@@ -25,6 +24,7 @@
 #include "supervisor/job/history/save_owner.h"
 #include "supervisor/links/control/asking.h"
 #include "supervisor/links/control/control_socket.h"
+#include "supervisor/process/tracing/borrowed_thread.h"
 #include "supervisor/saving/file/save_claim.h"
 #include "supervisor/saving/restore/job_init.h"
 #include "supervisor/saving/restore/job_proxy.h"
@@ -88,11 +88,9 @@ RunOptions options_for(const SavedJob& job, const RestoreOptions& given) {
 
 // Only now, since an ordinary user's supervisor could not have seized it otherwise.
 void make_non_dumpable(const ParkedThread& thread) {
-    auto before = read_thread(thread.tid);
-    tracee::set_signal_mask(thread.tid, ~uint64_t{0});
-    injector_at_vdso(thread.tid, thread.site - tracee::syscall_offset_in_vdso().value_or(0))
-        .call(SYS_prctl, PR_SET_DUMPABLE, 0);
-    if (run_to_signal_check(thread.tid)) write_thread(thread.tid, before);
+    BorrowedThread borrowed(blank_runner(), thread.tid, thread.site);
+    borrowed.call(SYS_prctl, PR_SET_DUMPABLE, 0);
+    borrowed.stop_where_calls_restart();
 }
 
 // Run by the job's supervisor. Each thread stops again at once, for the supervisor's own loop.

@@ -1,6 +1,7 @@
 // A signal that reached a deputy is seen here before the deputy sees it. The deputy's dispositions and mask mirror the
 // guest's, so its kernel state says what the signal means.
 #include "supervisor/forwarding/signals/signal_router.h"
+#include "loader/tracing/thread_steps.h"
 #include "supervisor/process/blocked_calls/guarded_rest.h"
 
 #include <sys/syscall.h>
@@ -27,6 +28,7 @@
 #include "supervisor/process/records/dispositions.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
+#include "supervisor/process/tracing/borrowed_thread.h"
 #include "supervisor/process/tracing/deputy_injector.h"
 #include "supervisor/process/tripwires/leave_checks.h"
 #include "supervisor/process/tripwires/tripwires.h"
@@ -194,7 +196,7 @@ static bool interrupts_nothing(const DeputyThread& t) {
     auto result = static_cast<int64_t>(regs.rax);
     bool has_ended = regs.orig_rax == SYS_wait4 ? result >= 0
                                                 : (regs.orig_rax == SYS_rt_sigprocmask || regs.orig_rax == SYS_read) && result == 0;
-    return has_ended && regs.cs == tracee::kCodeSegment64 && (regs.rip < vdsos->ours.start || regs.rip >= vdsos->ours.end);
+    return has_ended && is_64_bit(regs) && (regs.rip < vdsos->ours.start || regs.rip >= vdsos->ours.end);
 }
 
 void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
@@ -442,8 +444,7 @@ void interrupt_call(DeputyThread& t) {
         if (!inside && is_polling_first(regs)) slot.cancel = 1;
         if (!inside) return;  // it was over already
         t.call.interrupt(static_cast<uint16_t>(code));
-        regs.rax = static_cast<uint64_t>(-EINTR);
-        regs.orig_rax = ~uint64_t{0};
+        end_call(regs, -EINTR);
         tracee::set_registers(t.tid, regs);
     } else if (current && regs.rip >= blob_address(omx_blob_committed) && regs.rip < blob_address(omx_blob_called)) {
         auto woken = t.call.active()->woken;                  // what comes now finds it in front of a call that it is in
@@ -496,26 +497,17 @@ void note_trap(DeputyThread& t) {
 }
 
 // At the int3. If SIGTRAP is blocked or ignored then, the kernel unblocks it and makes its action the default one:
-// both are put right. `all_blocked`: everything was. False: it doesn't stand there any more (see make_call).
-bool SignalRouter::mend_trap(Thread& t, const user_regs_struct& regs, bool all_blocked) {
+// both are put right. `all_blocked`: everything was. False: it doesn't stand there any more.
+bool SignalRouter::mend_trap(Thread& t, bool all_blocked) {
     auto& action = t.process->trap_action;
     if (!t.trap_blocked && !(action && (all_blocked || action->handler == 1))) return true;
-    constexpr uint64_t trap = uint64_t{1} << (SIGTRAP - 1);
-    uint64_t mask = 0;
-    if (!tracee::signal_mask(t.tid, mask)) return true;
-    if (!tracee::set_signal_mask(t.tid, action ? ~uint64_t{0} : mask | trap) || !action) return true;
+    if (uint64_t mask = 0; t.trap_blocked && tracee::signal_mask(t.tid, mask)) tracee::set_signal_mask(t.tid, mask | bit(SIGTRAP));
+    if (!action) return true;
     // At the end of that place: what operations of ours have there is in front.
-    uint64_t place = own_place(t) + OMX_PAGE - sizeof *action;
-    std::memcpy(in_slot(t, place, sizeof *action), &*action, sizeof *action);
-    auto injected = regs;
-    injected.rip = blob_address(omx_blob_called) - 2;          // the system call instruction before it
-    injected.rax = SYS_rt_sigaction, injected.orig_rax = ~uint64_t{0};
-    injected.rdi = SIGTRAP, injected.rsi = place;
-    injected.rdx = 0, injected.r10 = sizeof mask;
-    if (!injector_.make_call(t.tid, injected)) return false;             // signals that are pending wait, blocked
-    tracee::set_registers(t.tid, regs);
-    tracee::set_signal_mask(t.tid, t.trap_blocked ? mask | trap : mask);
-    return true;
+    uint64_t place = own_data(t, &*action, sizeof *action, OMX_PAGE - sizeof *action);
+    BorrowedThread thread(injector_, t.tid, blob_address(omx_blob_called) - abi::kSyscallBytes);
+    thread.call(SYS_rt_sigaction, SIGTRAP, place, 0, sizeof(uint64_t));
+    return !thread.is_gone();
 }
 
 // ---- faults that are blocked ----
@@ -534,23 +526,15 @@ bool waits_for_its_guest(DeputyThread& t, const siginfo_t& info) {
     return true;
 }
 
-// By calls of its own: nobody else may send them. False: see make_call.
-bool SignalRouter::put_faults_back(Thread& t, const user_regs_struct& regs) {
-    uint64_t mask = 0;
-    if (t.faults.empty() || !tracee::signal_mask(t.tid, mask)) return true;
-    tracee::set_signal_mask(t.tid, ~uint64_t{0});
+// By calls of its own: nobody else may send them. False: it is gone.
+bool SignalRouter::put_faults_back(Thread& t) {
+    if (t.faults.empty()) return true;
+    BorrowedThread thread(injector_, t.tid, blob_address(omx_blob_called) - abi::kSyscallBytes);
     for (auto& info : std::exchange(t.faults, {})) {
-        uint64_t place = own_place(t) + OMX_PAGE - sizeof info;    // see mend_trap
-        std::memcpy(in_slot(t, place, sizeof info), &info, sizeof info);
-        auto call = regs;
-        call.rip = blob_address(omx_blob_called) - 2;
-        call.rax = SYS_rt_tgsigqueueinfo, call.orig_rax = ~uint64_t{0};
-        call.rdi = t.process->ids.own_id(), call.rsi = t.process->ids.id_of(t.tid);
-        call.rdx = static_cast<uint64_t>(info.si_signo), call.r10 = place;
-        if (!injector_.make_call(t.tid, call)) return false;
+        uint64_t place = own_data(t, &info, sizeof info, OMX_PAGE - sizeof info);    // see mend_trap
+        thread.call(queueing_for_thread(t.process->ids.own_id(), t.process->ids.id_of(t.tid), info.si_signo, place));
+        if (thread.is_gone()) return false;
     }
-    tracee::set_registers(t.tid, regs);
-    tracee::set_signal_mask(t.tid, mask);
     return true;
 }
 

@@ -43,8 +43,8 @@ public:
     void deputy_writes_on(Thread&);
     bool was_woken_in_vain(Thread&);
     void on_part_written(Thread&);
-    bool mend_trap(Thread&, const user_regs_struct&, bool all_blocked = false);
-    bool put_faults_back(Thread&, const user_regs_struct&);
+    bool mend_trap(Thread&, bool all_blocked = false);
+    bool put_faults_back(Thread&);
     // The stops of the receivers must be handled between these two.
     std::vector<HomeTid> senders_to_answer();
     void answer_senders(const std::vector<HomeTid>&);

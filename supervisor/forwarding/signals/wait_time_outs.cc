@@ -3,7 +3,6 @@
 // ThreadState::sleep_ns.
 #include "loader/image/thread_state.h"
 #include "protocol/base/kernel_abi.h"
-#include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/forwarding/signals/signal_router.h"
 #include "supervisor/process/blocked_calls/wait_frame.h"
@@ -36,9 +35,9 @@ std::optional<steady_clock::time_point> start_of_wait(const DeputyThread& t, use
 void note_wait_before_leaving(DeputyThread& t, user_regs_struct& regs, GuestMemory& memory, const Waited& waited) {
     put_back_in_call(regs, memory);
     auto began = start_of_wait(t, regs, memory, waited);
-    auto code = -static_cast<int64_t>(regs.rax);
-    bool behind = static_cast<int64_t>(regs.orig_rax) >= 0 && (code == EINTR || begins_again(code));
-    if (began) t.interrupted_wait.note(behind ? regs.orig_rax : regs.rax, call_arguments(regs), *began);
+    if (began)
+        t.interrupted_wait.note(is_behind_interrupted_call(regs) ? regs.orig_rax : regs.rax, call_arguments(regs),
+                                *began);
 }
 
 void shorten_wait_at_home(DeputyThread& t, user_regs_struct& regs) {

@@ -23,21 +23,13 @@ namespace omx {
 using namespace std::chrono;
 
 namespace {
-bool says_eintr(uint64_t nr) {
-    switch (nr) {
-        case SYS_epoll_wait: case SYS_epoll_pwait: case SYS_epoll_pwait2: case SYS_rt_sigtimedwait: case SYS_semop:
-        case SYS_semtimedop: return true;
-        default: return false;
-    }
-}
-
 SlotOp& guests_op(DeputyThread& t) { return t.process->slots->slot(t.slot).ops[t.call.active()->guest_op]; }
 
 // Of a deputy that stands right behind that operation.
 user_regs_struct behind(const SlotOp& op) {
     user_regs_struct regs{};
     regs.orig_rax = op.nr, regs.rax = static_cast<uint64_t>(op.result);
-    std::tie(regs.rdi, regs.rsi, regs.rdx, regs.r10, regs.r8, regs.r9) = std::tuple_cat(op.args);
+    set_call_arguments(regs, op.args);
     return regs;
 }
 
@@ -94,9 +86,8 @@ void note_start_of_wait(DeputyThread& t, const LongWrite& w, steady_clock::time_
 
 // For a thread without a frame that stands in front of its rest.
 void poll_first(const DeputyThread& t, user_regs_struct& regs, ProcessMemory& memory) {
-    constexpr uint64_t kRedZoneBytes = 128;
     pollfd socket{static_cast<int>(regs.rdi), events_before_rest(t.process->pid, regs.rax, regs.rdi), 0};
-    GuestAddr at(regs.rsp - kRedZoneBytes - sizeof socket);
+    GuestAddr at(regs.rsp - abi::kRedZoneBytes - sizeof socket);
     if (!socket.events || memory.write(at, std::as_bytes(std::span(&socket, 1))) != sizeof socket) return;
     regs.rax = SYS_ppoll, regs.rdi = at.value, regs.rsi = 1, regs.rdx = regs.r10 = 0;
 }
@@ -167,7 +158,7 @@ bool SignalRouter::rest_of_call(Thread& t, user_regs_struct& regs) {
     auto write = woken_from_write(t.process->pid, regs, memory);
     bool waited = static_cast<int64_t>(regs.rax) == -EINTR;
     auto at_socket = write || waited ? socket_wait(t.tid, regs.orig_rax, regs.rdi) : std::nullopt;
-    if (!write && !at_socket && !(waited && says_eintr(regs.orig_rax))) return false;
+    if (!write && !at_socket && !(waited && ends_with_eintr(regs.orig_rax))) return false;
     if (at_socket && !waits_on_at_socket(t, at_socket->longest)) {
         regs.orig_rax = ~uint64_t{0};
         if (waited) regs.rax = static_cast<uint64_t>(-int64_t{at_socket->when_over});
@@ -184,8 +175,7 @@ bool SignalRouter::rest_of_call(Thread& t, user_regs_struct& regs) {
             shorten(t, regs.orig_rax == SYS_rt_sigtimedwait ? regs.rdx : regs.r10);
         }
         t.call.note_wake_up(abi::kErestartNoHand);
-        regs.rax = std::exchange(regs.orig_rax, ~uint64_t{0});
-        regs.rip -= 2;
+        rewind_call(regs);
     }
     guests_op(t).args = call_arguments(regs);
     if (short events = write ? events_before_rest(t.process->pid, regs.rax, regs.rdi) : short{0})

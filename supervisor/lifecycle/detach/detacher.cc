@@ -75,9 +75,10 @@ void Detacher::settle_at_home(Process& p) {
 
 void Detacher::let_go(Process& p) { let_go(*table_.thread(HomeTid(p.pid.value))); }
 
-// Let go where the kernel looks at signals, a thread would handle one that comes before it runs again as if that had ended its
-// call: a wait for a child would say EINTR at that child's SIGCHLD. A moment later it would handle an alarm, and then wait for ever.
-// So it is let go at the entry of its call, which finds such signals pending. False: see make_call.
+// Let go where the kernel looks at signals, a thread would handle one that comes before it runs again as if that had
+// ended its call: a wait for a child would say EINTR at that child's SIGCHLD. A moment later it would handle an alarm,
+// and then wait for ever. So it is let go at the entry of its call, which finds such signals pending. False: it is
+// gone.
 bool Detacher::enter_call_again(HomeTid tid) {
     siginfo_t stop{};
     user_regs_struct regs;
@@ -87,7 +88,8 @@ bool Detacher::enter_call_again(HomeTid tid) {
     return tracee::set_signal_mask(tid, ~uint64_t{0}) && injector_.reach_call_stop(tid) && tracee::set_signal_mask(tid, mask);
 }
 
-// Yama lets nobody take hold of a process but its ancestors and whom it has named, which only it can do. False: see make_call.
+// Yama lets nobody take hold of a process but its ancestors and whom it has named, which only it can do. False: it is
+// gone.
 bool Detacher::name_next_tracer(Thread& t) {
     auto next = requests_.next_tracer_of(t.process->pid);
     siginfo_t stop{};
@@ -153,8 +155,7 @@ void Detacher::on_first_call(Process& p) {
     }
     if (!injector_.reach_call_stop(tid)) return;
     if (point_at_exec(tid, fresh)) return let_go(p);
-    call.rax = std::exchange(call.orig_rax, ~uint64_t{0});  // it stays as it is, and makes its call now
-    call.rip -= 2;
+    rewind_call(call);  // it stays as it is, and makes its call now
     tracee::set_registers(tid, call);
     tracee::resume(tid);
 }

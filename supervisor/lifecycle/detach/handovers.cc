@@ -47,7 +47,7 @@ Result<uint64_t> parking_site(const DeputyProcess& p) {
     for (const auto& [tid, t] : p.threads) {
         user_regs_struct regs{};
         if (!tracee::registers(tid, regs)) return fail(kEndsOrExecutes);
-        if (regs.cs != tracee::kCodeSegment64) return fail("it runs 32-bit code");
+        if (!is_64_bit(regs)) return fail("it runs 32-bit code");
         if (tracee::intercepts_own_calls(tid))
             return fail("it intercepts its own system calls (syscall user dispatch)");
     }

@@ -26,10 +26,10 @@ struct Abi {
 };
 constexpr Abi k64Bit{8, "\x0f\x05", SYS_execve, SYS_prctl}, k32Bit{4, "\xcd\x80", 11, 172};
 
-const Abi& abi_of(const user_regs_struct& r) { return r.cs == tracee::kCodeSegment64 ? k64Bit : k32Bit; }
+const Abi& abi_of(const user_regs_struct& r) { return is_64_bit(r) ? k64Bit : k32Bit; }
 
 void set_arguments(user_regs_struct& r, uint64_t a, uint64_t b, uint64_t c) {
-    if (r.cs == tracee::kCodeSegment64)
+    if (is_64_bit(r))
         r.rdi = a, r.rsi = b, r.rdx = c;
     else
         r.rbx = a, r.rcx = b, r.rdx = c;

@@ -14,7 +14,6 @@
 #include "supervisor/process/records/new_program.h"
 
 namespace omx {
-namespace {
 
 bool names_libuv(int executable) {
     return ElfReader(executable).among_dynamic_names([](std::string_view names) {
@@ -23,6 +22,8 @@ bool names_libuv(int executable) {
             [&](std::string_view name) { return memmem(names.data(), names.size(), name.data(), name.size()); });
     });
 }
+
+namespace {
 
 // A served library has not been read, so its name must do.
 bool holds_libuv_if_served(HomePid pid, const std::string& path) {
@@ -74,24 +75,10 @@ void add_libuv(int executable, ServedProgram& program) {
     program.holds_libuv = program.uses_libuv && holds_libuv(executable);
 }
 
-bool LibuvUsers::includes(HomePid pid) {
-    constexpr size_t kMostPrograms = 4096;
-    if (auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt) return served->uses_libuv;
-    const auto path = fmt::format("/proc/{}/exe", pid.value);
-    struct stat file{};
-    if (stat(path.c_str(), &file) < 0) return false;
-    const Key key{file.st_dev, file.st_ino, file.st_size, file.st_ctim.tv_sec, file.st_ctim.tv_nsec};
-    if (auto found = known_.find(key); found != known_.end()) return found->second;
-    if (known_.size() >= kMostPrograms) known_.clear();
-    const UniqueFd executable(open(path.c_str(), O_RDONLY | O_CLOEXEC));
-    if (!executable) return false;
-    return known_[key] = names_libuv(executable.get());
-}
-
 void watch_for_libuvs_ring(DeputyProcess& p, LibuvUsers& users) {
     // A program that has made no loop by then is not watched any longer.
     constexpr uint16_t kCallsBeforeFirstLoop = 4000;
-    p.watch.calls_for_ring = p.balanced && users.includes(p.pid) ? kCallsBeforeFirstLoop : 0;
+    p.watch.calls_for_ring = p.balanced && users.of(p.pid) ? kCallsBeforeFirstLoop : 0;
 }
 
 void refuse_libuvs_ring(DeputyThread& t) {

@@ -5,19 +5,12 @@
 // in the process's private copy of the code. So later loops get no ring either, and nothing has to be watched for them.
 #pragma once
 #include "supervisor/process/records/deputies.h"
-#include "supervisor/process/records/served_programs.h"
+#include "supervisor/process/records/program_fact.h"
 
 namespace omx {
 
-// Remembers which programs name libuv. A compiler has megabytes of names, and is started often.
-class LibuvUsers {
-public:
-    bool includes(HomePid);
-
-private:
-    using Key = std::tuple<uint64_t, uint64_t, int64_t, int64_t, int64_t>;  // Device, inode, size and ctime.
-    std::map<Key, bool> known_;
-};
+bool names_libuv(int executable);
+using LibuvUsers = ProgramFact<bool, &ServedProgram::uses_libuv, names_libuv>;
 
 // For a file thread.
 void add_libuv(int executable, ServedProgram&);

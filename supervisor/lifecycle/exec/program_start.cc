@@ -102,7 +102,6 @@ void ProgramStart::replace_program(Process& p, HomeTid caller) {
     p.state.begin_program();
     registry_.forget(p, ProgramEnd::exec);
     termination_.forget(caller);
-    p.actions.reset();
     p.vdsos.reset();
     p.fresh.reset();
     p.cpu_needs = {};

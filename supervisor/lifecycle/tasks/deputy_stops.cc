@@ -10,7 +10,6 @@
 
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
-#include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/options/reasons.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/lifecycle/tasks/termination.h"
@@ -183,12 +182,7 @@ bool DeputyStops::finishes_its_call(Thread& t) {
 
 // It stands still: what it was told to do it has either not seen yet, or would begin again.
 void DeputyStops::take_back_clone(Thread& t) {
-    user_regs_struct regs;
-    if (!tracee::registers(t.tid, regs)) return;
-    regs.rip = blob_address(omx_blob_wait);
-    regs.r15 = SlotMemory::slot_address(t.slot).value;
-    regs.orig_rax = ~uint64_t{0};
-    if (!tracee::set_registers(t.tid, regs)) return;
+    if (!enter_blob(t, omx_blob_wait)) return;
     t.process->slots->slot(t.slot).state = OMX_IDLE;
     t.call.finish();
     syscalls_.reply(t, {-EINTR, abi::kErestartNoIntr});
@@ -196,8 +190,7 @@ void DeputyStops::take_back_clone(Thread& t) {
 
 // Points a stopped thread at operations of ours, whatever it was doing; what it did is lost, so this is for its end.
 void DeputyStops::run_forced(Thread& t) {
-    user_regs_struct regs;
-    if (!t.process->slots || !tracee::registers(t.tid, regs)) {
+    if (!t.process->slots || !enter_blob(t, omx_blob_run)) {
         tracee::resume(t.tid);
         return;
     }
@@ -205,10 +198,6 @@ void DeputyStops::run_forced(Thread& t) {
     t.told = {};
     t.call.abandon();
     injector_.post_ours(t, ops);
-    regs.rip = blob_address(omx_blob_run);
-    regs.r15 = SlotMemory::slot_address(t.slot).value;
-    regs.orig_rax = ~uint64_t{0};  // no restart of the call it was in
-    tracee::set_registers(t.tid, regs);
     tracee::resume(t.tid);
 }
 

@@ -250,7 +250,7 @@ bool Lifecycle::on_blob_trap(Thread& t) {
         unblock_after_call(t, t.tid);
         t.blocked_for_call = 0;
         note_trap(t);
-        if (!signals_.mend_trap(t, regs) || !signals_.put_faults_back(t, regs)) return true;
+        if (!signals_.mend_trap(t) || !signals_.put_faults_back(t)) return true;
         if (std::exchange(t.going_home, false) && !met_signals(t)) return restorer_.leave_blob(t), true;
         tracee::resume(t.tid);
         syscalls_.collect(t);
@@ -270,7 +270,7 @@ bool Lifecycle::on_blob_trap(Thread& t) {
             tracee::set_signal_mask(t.tid, *mask);
             t.trap_blocked = *mask >> (SIGTRAP - 1) & 1;
         }
-        if (!signals_.mend_trap(t, regs, mask.has_value()) || !signals_.put_faults_back(t, regs)) return true;
+        if (!signals_.mend_trap(t, mask.has_value()) || !signals_.put_faults_back(t)) return true;
         tracee::resume(t.tid);
         thread_ready(t);
     } else if (regs.rip == blob_address(omx_blob_run)) {

@@ -6,6 +6,7 @@
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/tracing/tracee.h"
+#include "loader/vdso/rest_call.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/files/procfs/home_procfs.h"
 #include "supervisor/files/procfs/proc_queries.h"
@@ -32,9 +33,7 @@ bool has_own_offset(const user_regs_struct& regs) {
 
 std::vector<iovec> buffers_of(const user_regs_struct& regs, ProcessMemory& memory) {
     if (!reads_into_vector(regs.orig_rax)) return {{std::bit_cast<void*>(regs.rsi), regs.rdx}};
-    std::vector<iovec> buffers(regs.rdx <= UIO_MAXIOV ? regs.rdx : 0);
-    auto bytes = std::as_writable_bytes(std::span(buffers));
-    return memory.read(GuestAddr(regs.rsi), bytes) == bytes.size() ? buffers : std::vector<iovec>();
+    return iovecs_at(memory, regs.rsi, regs.rdx);
 }
 
 // Has the call return this text instead of being made, and gives the number of bytes that fit. The kernel makes a call

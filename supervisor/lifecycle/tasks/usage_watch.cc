@@ -180,7 +180,7 @@ bool UsageWatch::on_call_stop(Thread& t) {
         std::exchange(p.watch.for_usage, false))
         readers_.finish_texts(t);
     tell_tripwires(t, regs);
-    const bool is_plain = regs.cs == tracee::kCodeSegment64 && !p.fresh && !p.borrowed && !t.long_write;
+    const bool is_plain = is_64_bit(regs) && !p.fresh && !p.borrowed && !t.long_write;
     const bool is_held = is_plain && is_entry && readers_.on_call_entry(t, regs);
     if (!p.is_watched()) disarm_tripwires(p, t.tid);
     return is_held || (is_plain && !arm_tripwires(t, regs));

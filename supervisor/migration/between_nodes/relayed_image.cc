@@ -4,13 +4,13 @@
 #include <sys/syscall.h>
 
 #include "loader/dump/capture.h"
+#include "loader/image/region_calls.h"
 #include "loader/image/thread_state.h"
 #include "loader/os/scheduling.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/present.h"
 #include "supervisor/migration/to_home/incoming_migration.h"
 #include "supervisor/migration/to_node/outgoing_migration.h"
-#include "supervisor/process/parasite/barriers.h"
 
 namespace omx {
 namespace {
@@ -71,9 +71,9 @@ void plan_questions(DeputyProcess& p, pid_t leader) {
     // Yama lets the leader's descendants trace a process that has named the leader.
     if (!p.ids.is_nested())
         plan_ops(h, {op(SYS_prctl, {PR_SET_PTRACER, static_cast<uint64_t>(leader)}, OMX_OP_MAY_FAIL)});
-    plan_ops(h, asking_for_barriers());
+    plan_ops(h, ops_for(asking_for_barriers()));
     h.work.emplace_back([&h, t = p.threads.at(h.lead).get()] {
-        present(h.image).barriers = barriers_told(t->process->slots->slot(t->slot).ops);
+        present(h.image).barriers = barriers_told(results_in(t->process->slots->slot(t->slot)));
         return ask_for_actions(*t);
     });
 }

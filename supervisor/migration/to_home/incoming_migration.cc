@@ -4,7 +4,6 @@
 #include "supervisor/migration/to_home/incoming_migration.h"
 
 #include <fcntl.h>
-#include <linux/prctl.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -17,18 +16,18 @@
 #include "loader/dump/capture.h"
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/original_files.h"
+#include "loader/image/protection_keys.h"
+#include "loader/image/region_calls.h"
 #include "loader/os/access_time.h"
 #include "loader/os/vdso_symbols.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/restore/restore.h"
 #include "loader/vdso/node_vdso.h"
-#include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/os/home_clocks.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/options/reasons.h"
 #include "supervisor/base/os/silent_read.h"
 #include "supervisor/base/counters/stats.h"
-#include "supervisor/process/parasite/key_ops.h"
 #include "supervisor/checkpoints/families/inherited_pages.h"
 #include "supervisor/files/contents/file_server.h"
 #include "supervisor/base/slow_io/served_file.h"
@@ -56,35 +55,13 @@ using Ops = std::vector<SlotOp>;
 
 uint64_t arg(int value) { return static_cast<uint64_t>(static_cast<int64_t>(value)); }
 
-// Regions as the deputy maps them. `fd` is in its own table.
-SlotOp map_op(const Region& g, int fd) {
-    uint64_t flags = MAP_FIXED_NOREPLACE;
-    bool shared = g.kind == RegionKind::shared_anonymous || g.kind == RegionKind::shared_file;
-    flags |= shared && fd >= 0 ? MAP_SHARED : MAP_PRIVATE;
-    if (fd < 0) flags |= MAP_ANONYMOUS;
-    if (g.traits & trait::no_reserve) flags |= MAP_NORESERVE;
-    if (g.traits & trait::grows_down) flags |= MAP_GROWSDOWN;
-    return op(SYS_mmap, {g.start, g.end - g.start, g.prot, flags, arg(fd), fd < 0 ? 0 : g.file_offset});
-}
-
-// What has come ahead is readable and writable.
-void map_what_lacks(const Region& g, const AddressGaps& there, Ops& ops) {
-    uint64_t lacking = 0;
-    for (auto [start, end] : there.within(g.start, g.end)) {
-        auto piece = g;
-        piece.start = start, piece.end = end, lacking += end - start;
-        ops.push_back(map_op(piece, -1));
-    }
-    if (lacking < g.end - g.start) ops.push_back(op(SYS_mprotect, {g.start, g.end - g.start, g.prot}));
-}
-
 // The stack is still there, with the pages that `ps` shows. It grows by being touched, as every stack. Where a part of it has got
 // another protection (glibc does that for libraries that run code there), that is a mapping of its own.
 Status plan_stack(const MapsEntry& here, const Region& g, Ops& ops) {
     if (g.end > here.end) return fail("its stack is not where it was");
     if (g.start < here.start) ops.push_back(op(SYS_clock_gettime, {CLOCK_MONOTONIC, g.start}));
     ops.push_back(op(SYS_madvise, {g.start, g.end - g.start, MADV_DONTNEED}));
-    if (g.prot != here.prot) ops.push_back(op(SYS_mprotect, {g.start, g.end - g.start, g.prot}));
+    if (g.prot != here.prot) append_ops(ops, {protecting_region(g, g.prot)});
     return {};
 }
 }  // namespace
@@ -245,9 +222,9 @@ Status IncomingMigration::plan_mapping(Process& p) {
     for (auto& g : regions) {
         bool in_stack = g.kind == RegionKind::anonymous && g.start < here->end && here->start < g.end;
         if (g.kind == RegionKind::stack || in_stack) OMX_TRY(plan_stack(*here, g, stack));
-        else if (g.file < 0) map_what_lacks(g, there, plain);
+        else if (g.file < 0) append_ops(plain, mapping_region(g, g.prot, -1, there));
     }
-    if (has_protection_keys()) plan_ops(h, key_ops(taking_all_keys(*h.image)));
+    if (has_protection_keys()) plan_ops(h, ops_for(taking_all_keys(*h.image), OMX_OP_MAY_FAIL));
     plan_ops(h, std::move(plain));
     auto remote = remote_window::map_back(*h.image);
     if (!remote) return std::unexpected(remote.error());
@@ -365,7 +342,7 @@ Status IncomingMigration::plan_files(Process& p) {
         auto own = locked.own_number(fd, !for_readers && std::ranges::any_of(h.image->regions, writes));
         if (!own) return files.push_back({index, fd, for_readers});
         for (auto& g : h.image->regions)
-            if (its(g)) by_its_own.push_back(map_op(g, *own));
+            if (its(g)) append_ops(by_its_own, mapping_region(g, g.prot, *own));
     };
     for (uint32_t i = 0; i < h.image->files.size(); i++) {
         if (is_remote(h.image->files[i])) continue;
@@ -391,7 +368,7 @@ Status IncomingMigration::plan_files(Process& p) {
     Ops whole;
     for (auto& g : h.image->regions)
         if (g.file >= 0 && std::ranges::find(h.whole, static_cast<uint32_t>(g.file)) != h.whole.end())
-            whole.push_back(map_op(g, -1));
+            append_ops(whole, mapping_region(g, g.prot, -1));
     plan_ops(h, std::move(whole));
     plan_ops(h, std::move(by_its_own));
     auto as_before = [&p, before] {
@@ -427,7 +404,7 @@ Result<std::vector<SlotOp>> IncomingMigration::map_files(Process& p, const Files
         if (flags) maps.push_back(op(SYS_fcntl, {arg(number), F_SETFL, arg(*flags | O_NOATIME)}, OMX_OP_MAY_FAIL));
         for (auto& g : h.image->regions)
             if (of_file(g, files[i].index) && is_readers(g) == files[i].for_readers)
-                maps.push_back(map_op(g, number));
+                append_ops(maps, mapping_region(g, g.prot, number));
         if (flags) maps.push_back(op(SYS_fcntl, {arg(number), F_SETFL, arg(*flags)}, OMX_OP_MAY_FAIL));
         closes.push_back(op(SYS_close, {arg(number)}));
     }
@@ -446,15 +423,10 @@ Result<std::vector<SlotOp>> IncomingMigration::map_files(Process& p, const Files
 // The heap goes on where it ended on the node; all else of the layout the deputy has kept.
 Status IncomingMigration::plan_layout(Process& p, const ProcDir& dir) {
     auto& h = *p.homecoming;
-    auto text = dir.read_text("stat");
-    if (!text) return std::unexpected(text.error());
-    auto m = parse_stat(*text);
-    if (!m) return std::unexpected(m.error());
-    struct prctl_mm_map map = {
-        .start_code = m->start_code, .end_code = m->end_code, .start_data = m->start_data, .end_data = m->end_data,
-        .start_brk = m->start_brk, .brk = std::max(m->start_brk, h.image->mm.brk), .start_stack = m->start_stack,
-        .arg_start = m->arg_start, .arg_end = m->arg_end, .env_start = m->env_start, .env_end = m->env_end,
-        .auxv = nullptr, .auxv_size = 0, .exe_fd = ~0u};
+    auto stat = OMX_VALUE(dir.read_text("stat"));
+    auto layout = OMX_VALUE(parse_stat(stat));
+    layout.brk = std::max(layout.start_brk, h.image->mm.brk);
+    auto map = layout_for_kernel(layout);
     auto& lead = *table_.thread(h.lead);
     h.work.push_back([this, &lead, map] {
         return Ops{op(SYS_prctl, {PR_SET_MM, PR_SET_MM_MAP, own_data(lead, &map, sizeof map), sizeof map})};

@@ -5,10 +5,10 @@
 #include <algorithm>
 #include <csignal>
 
+#include "loader/image/protection_keys.h"
 #include "loader/image/region_calls.h"
 #include "loader/os/task_status.h"
 #include "supervisor/migration/to_home/incoming_migration.h"
-#include "supervisor/process/parasite/key_ops.h"
 #include "supervisor/process/records/process_table.h"
 
 namespace omx {
@@ -20,26 +20,24 @@ constexpr uint32_t kMseal = 462;                                 // Linux 6.10
 
 void plan_traits(DeputyProcess& p) {
     auto& h = *p.homecoming;
-    if (has_protection_keys()) {                                   // also if it has none: its deputy has those that it left with
-        plan_ops(h, key_ops(giving_regions_their_keys(*h.image), 0));
-        plan_ops(h, key_ops(giving_back_other_keys(*h.image)));
+    if (has_protection_keys()) {  // also if it has none: its deputy has those that it left with
+        plan_ops(h, ops_for(giving_regions_their_keys(*h.image)));
+        plan_ops(h, ops_for(giving_back_other_keys(*h.image)));
     }
     // Locks and seals change no content, so a process that cannot stay on its node is not given up for them.
     uint32_t if_forced = h.may_stay() ? 0 : OMX_OP_MAY_FAIL;
     Ops ops;
     for (auto& g : h.image->regions) {
         if (g.kind == RegionKind::vdso) continue;
-        uint64_t bytes = g.end - g.start;
         for (const auto& call : calls_for_traits(g)) {
             // Without guard pages in this kernel the C library, too, would have used an inaccessible mapping.
-            bool lacks_guards = call.nr == SYS_madvise && call.argument == kGuardInstall && madvise(nullptr, 0, kGuardInstall) < 0;
-            if (lacks_guards) ops.push_back(op(SYS_mprotect, {g.start, bytes, PROT_NONE}));
-            else ops.push_back(op(call.nr, {g.start, bytes, call.argument}, call.may_fail ? OMX_OP_MAY_FAIL : call.nr == SYS_mlock2 ? if_forced : 0));
+            bool lacks_guards =
+                call.nr == SYS_madvise && call.args[2] == kGuardInstall && madvise(nullptr, 0, kGuardInstall) < 0;
+            append_ops(ops, {lacks_guards ? protecting_region(g, PROT_NONE) : call},
+                       call.nr == SYS_mlock2 ? if_forced : 0);
         }
     }
-    // What is mapped for a moment by the deputy itself is locked, too.
-    if (uint64_t future = h.image->locks_future & (MCL_FUTURE | MCL_ONFAULT); future & MCL_FUTURE)
-        ops.push_back(op(SYS_mlockall, {future}, if_forced));
+    append_ops(ops, locking_future_memory(*h.image), if_forced);
     // Behind everything else: no mapping of it can be changed from then on.
     for (auto& g : h.image->regions)
         if (g.traits & trait::sealed) ops.push_back(op(kMseal, {g.start, g.end - g.start, 0}, if_forced));

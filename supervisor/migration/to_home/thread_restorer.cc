@@ -14,6 +14,7 @@
 #include <csignal>
 
 #include "loader/image/thread_state.h"
+#include "loader/tracing/thread_steps.h"
 #include "protocol/base/masks.h"
 #include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/os/home_clocks.h"
@@ -126,7 +127,6 @@ void ThreadRestorer::note_sleeps(Process& p) {
 namespace {
 // Whether a signal is put back for the whole process. There a real-time signal would be behind later ones that wait already; but a
 // thread that libc has made block everything may be about to end, and would take along what has met its deputy, which didn't know.
-// It is sent to the thread's own number: the kernel lets nobody claim another sender for any other (do_rt_sigqueueinfo() in its signal.c).
 bool for_all(const DeputyThread& t, const PendingSignal& signal) {
     if (signal.info.si_signo >= kFirstRealTime && t.process->threads.size() == 1) return false;
     if (signal.tid == HomeTid()) return t.tid.value == t.process->pid.value;
@@ -144,32 +144,13 @@ bool queues(const DeputyThread& t, const PendingSignal& signal) {
     bool can_take = !(h.state_of(t.tid)->blocked & bit(signal.info.si_signo));
     return t.tid.value == t.process->pid.value || alone || (can_take && signal.info.si_signo != SIGTRAP);
 }
-}  // namespace
 
-// What is left of a sleep is begun by the thread itself, with everything blocked, and interrupted at once: then it has what its
-// kernel needs to go on with it (restart_syscall(2)). False: see make_call.
-bool ThreadRestorer::takes_up_sleep(Thread& t, ThreadState& s) {
-    auto until = std::exchange(t.sleeps_until, std::nullopt);
-    auto call = tracee::syscall_offset_in_vdso();
-    if (!until || !call) return true;
-    auto begun = s.regs;
-    auto left = std::max<nanoseconds>(*until - steady_clock::now(), nanoseconds(1));
-    timespec time{.tv_sec = left / seconds(1), .tv_nsec = (left % seconds(1)).count()};
-    user_regs_struct regs;
-    if (!tracee::registers(t.tid, regs)) return false;
-    regs.rip = t.process->homecoming->vdso_at + *call;
-    regs.rax = SYS_clock_nanosleep, regs.orig_rax = ~uint64_t{0};
-    regs.rdi = CLOCK_MONOTONIC, regs.rsi = 0, regs.rdx = own_data(t, &time, sizeof time), regs.r10 = s.sleep_rest;
-    bool is_futex = begun.orig_rax == SYS_futex;
-    if (is_futex) regs.rax = SYS_futex, regs.r10 = regs.rdx, regs.rdi = begun.rdi, regs.rsi = begun.rsi, regs.rdx = begun.rdx;
-    tracee::set_registers(t.tid, regs);
-    if (!injector_.reach_call_stop(t.tid) || !injector_.stop_where_calls_restart(t.tid) || !tracee::registers(t.tid, regs)) return false;
-    s.regs.rax = regs.rax;
-    if (is_futex) s.regs.orig_rax = SYS_restart_syscall;           // see left_of_sleep
-    if (!begins_again(-static_cast<int64_t>(regs.rax))) s.regs.orig_rax = ~uint64_t{0};             // it is over
-    else t.sleeps_here = {begun.rsp, begun.rip, begun.orig_rax, *until};
-    return true;
+SystemCall putting_back(const DeputyThread& t, const PendingSignal& signal, uint64_t info_at) {
+    auto pid = t.process->ids.own_id(), tid = t.process->ids.id_of(t.tid);
+    int number = signal.info.si_signo;
+    return for_all(t, signal) ? queueing_for_process(tid, number, info_at) : queueing_for_thread(pid, tid, number, info_at);
 }
+}  // namespace
 
 // An idle thread of the deputy becomes the process's own again: what only it can set is set by operations, the rest at
 // the stop behind them (leave_blob).
@@ -191,9 +172,7 @@ void ThreadRestorer::go_back(Thread& t) {
         stack_t stack{};
         siginfo_t signals[kSignalsPerPost];
     } data;
-    data.stack.ss_sp = reinterpret_cast<void*>(s.altstack_sp);
-    data.stack.ss_size = s.altstack_size;
-    data.stack.ss_flags = s.altstack_flags;
+    data.stack = alternate_stack_of(s);
     auto place = [at = own_place(t)](size_t offset) { return at + offset; };
     Ops ops{op(SYS_rt_sigprocmask, {SIG_SETMASK, place(offsetof(decltype(data), all)), 0, 8})};
     size_t signals = 0;
@@ -202,26 +181,20 @@ void ThreadRestorer::go_back(Thread& t) {
             if (!queues(t, signal) || signals == kSignalsPerPost || signal.info.si_signo == SIGTRAP) return false;
             data.signals[signals] = signal.info;
             auto info = place(offsetof(decltype(data), signals) + signals++ * sizeof(siginfo_t));
-            auto number = static_cast<uint64_t>(signal.info.si_signo);
-            auto pid = p.ids.own_id(), tid = p.ids.id_of(t.tid);
-            ops.push_back(for_all(t, signal) ? op(SYS_rt_sigqueueinfo, {tid, number, info})
-                                              : op(SYS_rt_tgsigqueueinfo, {pid, tid, number, info}));
-            if (!for_all(t, signal) && number >= kFirstRealTime) t.put_back[signal.info.si_signo]++;
+            append_ops(ops, {putting_back(t, signal, info)});
+            if (!for_all(t, signal) && signal.info.si_signo >= kFirstRealTime) t.put_back[signal.info.si_signo]++;
             return true;
         });
     };
     queue(h.image->pending);
     queue(h.signals);
     if (signals < kSignalsPerPost) {  // else once more, and these then
-        ops.push_back(op(SYS_sigaltstack, {place(offsetof(decltype(data), stack)), 0}));
-        ops.push_back(op(SYS_set_tid_address, {s.clear_child_tid}));
-        if (s.robust_list) ops.push_back(op(SYS_set_robust_list, {s.robust_list, s.robust_list_size}));
+        append_ops(ops, restoring_thread(s, place(offsetof(decltype(data), stack))));
         if (h.opened && t.tid == h.lead) ops.push_back(op(SYS_prctl, {PR_SET_DUMPABLE, 0}));
-        if (s.rseq) ops.push_back(op(SYS_rseq, {s.rseq, s.rseq_size, 0, s.rseq_signature}));
         // It may fork before the last thread has unmapped these, and a child that had them could never leave.
         if (p.threads.size() > 1 && !p.borrowed)
             for (auto [at, bytes] : kDeputyAreas) ops.push_back(op(SYS_madvise, {at, bytes, MADV_DONTFORK}));
-        // Unmapping a served file may wait for its server, so that is not left to take_blob_away.
+        // Unmapping a served file may wait for its server, so that is not left to leave_blob.
         auto is_done = [&](auto& other) { return other.first == t.tid || other.second->going_home || other.second->call.is_at_home() || other.second->call.has_ended(); };
         if (std::ranges::all_of(p.threads, is_done)) ops.push_back(op(SYS_munmap, {OMX_WINDOW_BASE, OMX_WINDOW_SPAN}));
         t.going_home = true;
@@ -237,44 +210,45 @@ bool met_signals(const DeputyThread& t) {
 }
 
 // The deputy's operations end by an int3, so that they don't block SIGTRAP, which would come at once and not wait for the
-// program. So those that are pending are put back by calls of its own when everything is blocked. False: see make_call.
-bool ThreadRestorer::put_traps_back(Thread& t) {
+// program. So those that are pending are put back by calls of its own when everything is blocked. False: it is gone.
+static bool put_traps_back(DeputyThread& t, CallInjector& calls) {
     auto& h = *t.process->homecoming;
-    auto offset = tracee::syscall_offset_in_vdso();
     for (auto from : {&h.image->pending, &h.signals})
         for (auto& signal : *from) {
-            user_regs_struct regs;
-            if (!queues(t, signal) || signal.info.si_signo != SIGTRAP || !offset || !tracee::registers(t.tid, regs)) continue;
-            auto info = own_data(t, &signal.info, sizeof signal.info);
-            auto pid = t.process->ids.own_id(), tid = t.process->ids.id_of(t.tid);
-            regs.rip = h.vdso_at + *offset, regs.orig_rax = ~uint64_t{0};
-            regs.rdi = tid, regs.rsi = SIGTRAP, regs.rdx = info, regs.rax = SYS_rt_sigqueueinfo;
-            if (!for_all(t, signal))
-                regs.rdi = pid, regs.rsi = tid, regs.rdx = SIGTRAP, regs.r10 = info, regs.rax = SYS_rt_tgsigqueueinfo;
-            if (!injector_.make_call(t.tid, regs)) return false;
+            if (!queues(t, signal) || signal.info.si_signo != SIGTRAP) continue;
+            calls.call(putting_back(t, signal, own_data(t, &signal.info, sizeof signal.info)));
+            if (calls.is_gone()) return false;
         }
     return true;
 }
 
 // Real-time signals that have come back from the node are older than those of their kind that were waiting here: these are taken, and
-// queued once more. False: see make_call.
-bool ThreadRestorer::put_signals_in_order(Thread& t) {
-    auto offset = tracee::syscall_offset_in_vdso();
-    user_regs_struct regs;
-    if (t.put_back.empty() || !offset || !tracee::registers(t.tid, regs)) return true;
-    regs.rip = t.process->homecoming->vdso_at + *offset, regs.orig_rax = ~uint64_t{0};
+// queued once more. False: it is gone.
+static bool put_signals_in_order(DeputyThread& t, CallInjector& calls) {
+    if (t.put_back.empty()) return true;
+    auto pid = t.process->ids.own_id(), tid = t.process->ids.id_of(t.tid);
     auto queued = queued_signals(t.tid, SignalQueue::of_thread);
     for (auto [signal, older] : std::exchange(t.put_back, {})) {
         struct Asked { uint64_t set; timespec no_time; } asked{bit(signal), {}};
-        auto take = regs, queue = regs;
-        take.rax = SYS_rt_sigtimedwait, take.rdi = own_data(t, &asked, sizeof asked), take.rsi = take.rdi + sizeof asked;
-        take.rdx = take.rdi + offsetof(Asked, no_time), take.r10 = sizeof asked.set;
-        queue.rax = SYS_rt_tgsigqueueinfo, queue.rdi = t.process->ids.own_id();
-        queue.rsi = t.process->ids.id_of(t.tid), queue.rdx = static_cast<uint64_t>(signal), queue.r10 = take.rsi;
-        for (auto later = std::ranges::count(queued, signal, &siginfo_t::si_signo) - older; later > 0; later--)
-            if (!injector_.make_call(t.tid, take) || !injector_.make_call(t.tid, queue)) return false;
+        auto at = own_data(t, &asked, sizeof asked), info = at + sizeof asked;
+        for (auto later = std::ranges::count(queued, signal, &siginfo_t::si_signo) - older; later > 0; later--) {
+            calls.call(SYS_rt_sigtimedwait, at, info, at + offsetof(Asked, no_time), sizeof asked.set);
+            calls.call(queueing_for_thread(pid, tid, signal, info));
+        }
+        if (calls.is_gone()) return false;
     }
     return true;
+}
+
+// False: it is gone.
+static bool takes_up_sleep(DeputyThread& t, ThreadState& s, CallInjector& calls) {
+    auto until = std::exchange(t.sleeps_until, std::nullopt);
+    if (!until) return true;
+    auto left = std::max<nanoseconds>(*until - steady_clock::now(), nanoseconds(1));
+    timespec time{.tv_sec = left / seconds(1), .tv_nsec = (left % seconds(1)).count()};
+    SleepsHere sleep{s.regs.rsp, s.regs.rip, s.regs.orig_rax, *until};
+    if (resume_sleep(calls, s, own_data(t, &time, sizeof time))) t.sleeps_here = sleep;
+    return !calls.is_gone();
 }
 
 // At the stop behind its last operations: everything else of the thread is set here, and it goes on as itself.
@@ -289,10 +263,12 @@ void ThreadRestorer::leave_blob(Thread& t) {
     auto tid = t.tid;
     if (!h.runs_since) h.runs_since = steady_clock::now();
     tracee::set_signal_mask(tid, ~uint64_t{0});
-    if (!put_traps_back(t) || !put_signals_in_order(t) || !takes_up_sleep(t, s)) return;
+    CallInjector calls(injector_, tid, tracee::syscall_instruction_at(h.vdso_at));
+    if (!put_traps_back(t, calls) || !put_signals_in_order(t, calls) || !takes_up_sleep(t, s, calls)) return;
     // Its other threads run already: one may execute another program at any moment, or end the process.
-    if (last && !take_blob_away(t)) return;
-    auto status = injector_.stop_where_calls_restart(tid);
+    if (last)
+        for (auto [at, bytes] : kDeputyAreas) calls.call(SYS_munmap, at, bytes);
+    auto status = calls.stop_where_calls_restart();
     if (!status) return;
     shorten_wait_at_home(t, s.regs);
     guard_rest(t, s.regs);
@@ -323,22 +299,6 @@ void ThreadRestorer::leave_blob(Thread& t) {
     if (!goes_free) return p.state.ask(Next::replay_stop, tid, *status);  // it goes on, unless its whole process has been stopped
     if (debugs && detacher_.waits_to_debug(t, regs)) return;
     detacher_.let_go(t);
-}
-
-// By calls of the thread that is the last in it, from the vDSO. False: see make_call.
-bool ThreadRestorer::take_blob_away(Thread& t) {
-    auto offset = tracee::syscall_offset_in_vdso();
-    auto tid = t.tid;
-    auto vdso = t.process->homecoming->vdso_at;
-    if (!offset) return true;
-    for (auto [at, bytes] : kDeputyAreas) {
-        user_regs_struct regs;
-        if (!tracee::registers(tid, regs)) return false;
-        regs.rip = vdso + *offset;
-        regs.rax = SYS_munmap, regs.rdi = at, regs.rsi = bytes, regs.orig_rax = ~uint64_t{0};
-        if (!injector_.make_call(tid, regs)) return false;
-    }
-    return true;
 }
 
 void ThreadRestorer::retry_behind_output() {

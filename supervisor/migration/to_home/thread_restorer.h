@@ -44,11 +44,6 @@ public:
     void leave_blob(Thread&);
 
 private:
-    bool takes_up_sleep(Thread&, ThreadState&);
-    bool put_signals_in_order(Thread&);
-    bool put_traps_back(Thread&);
-    bool take_blob_away(Thread&);
-
     FileRecalls& recalls_;
     StreamOutput& output_;
     ProcessTable& table_;

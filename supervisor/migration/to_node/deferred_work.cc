@@ -64,11 +64,8 @@ static bool may_step_aside(const DeputyThread& t) {
 }
 
 // The thread leaves its slot's operations, and keeps that one for later.
-static void put_aside(DeputyThread& t, user_regs_struct regs, const SlotOp& op, uint16_t restart) {
-    regs.rip = blob_address(omx_blob_wait);
-    regs.r15 = SlotMemory::slot_address(t.slot).value;
-    regs.orig_rax = ~uint64_t{0};
-    tracee::set_registers(t.tid, regs);
+static void put_aside(DeputyThread& t, const SlotOp& op, uint16_t restart) {
+    enter_blob(t, omx_blob_wait);
     t.process->slots->slot(t.slot).state = OMX_IDLE;
     t.call.step_aside(op, restart);
     tracee::resume(t.tid);
@@ -84,7 +81,7 @@ static bool puts_write_aside(DeputyThread& t, SignalRouter& signals) {
     bool is_in_front = regs.rip + 2 == blob_address(omx_blob_called) && regs.rax == op.nr;
     bool is_inside = regs.rip == blob_address(omx_blob_called) && regs.orig_rax == op.nr && begins_again(-static_cast<int64_t>(regs.rax));
     if (!is_in_front && !is_inside) return false;
-    put_aside(t, regs, op, 0);
+    put_aside(t, op, 0);
     return t.process->state.ask(Next::continue_migration), true;
 }
 
@@ -100,7 +97,7 @@ bool DeferredWork::steps_aside(Thread& t) {
     auto op = ops_of(slot)[t.call.active()->guest_op];
     auto restart = static_cast<uint16_t>(code == abi::kErestartSys ? code : abi::kErestartNoHand);
     if (auto left = time_left_of(*t.call.active(), restart)) op.args[left->argument] = left->value;
-    put_aside(t, regs, op, restart);
+    put_aside(t, op, restart);
     go_on_emptying(t);
     return true;
 }

@@ -19,26 +19,23 @@
 #include <filesystem>
 
 #include "loader/image/image_check.h"
-#include "loader/image/thread_state.h"
+#include "loader/image/region_calls.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
-#include "loader/os/scheduling.h"
 #include "loader/os/task_status.h"
 #include "loader/pages/send_pages.h"
 #include "loader/procfs/smaps.h"
+#include "loader/tracing/thread_steps.h"
 #include "loader/vdso/leave_vdsos.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
-#include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/os/home_clocks.h"
 #include "loader/dump/handler_frames.h"
 #include "supervisor/base/options/reasons.h"
 #include "supervisor/base/counters/stats.h"
-#include "supervisor/process/parasite/barriers.h"
 #include "supervisor/checkpoints/families/inherited_pages.h"
-#include "supervisor/base/slow_io/tracee_memory.h"
+#include "supervisor/migration/to_node/thread_dump.h"
 #include "supervisor/process/blocked_calls/interrupted_calls.h"
-#include "supervisor/process/parasite/key_ops.h"
 #include "supervisor/links/control/migration_requests.h"
 #include "supervisor/files/contents/file_server.h"
 #include "supervisor/process/open_files/kept_files.h"
@@ -49,6 +46,7 @@
 #include "supervisor/migration/to_home/thread_restorer.h"
 #include "supervisor/files/mappings/copy_guard.h"
 #include "supervisor/files/mappings/deputy_mappings.h"
+#include "supervisor/process/tracing/borrowed_thread.h"
 #include "supervisor/process/tracing/deputy_injector.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
@@ -60,7 +58,6 @@
 #include "supervisor/forwarding/signals/home_threads.h"
 #include "supervisor/forwarding/signals/signal_router.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"
-#include "supervisor/process/tripwires/tripwires.h"
 
 namespace omx {
 
@@ -69,12 +66,6 @@ using namespace std::chrono;
 namespace {
 using Ops = std::vector<SlotOp>;
 
-// What a thread is asked on its way into the deputy's code, and tells the kernel to forget: the addresses mean nothing
-// there. All but SIGKILL's and SIGSTOP's actions are the main thread's to ask.
-struct Asked {
-    stack_t stack{};
-    uint64_t exit_word = 0;
-};
 constexpr int kHandlerReadsClock = ETIME;         // the code of that error
 constexpr size_t kQueueBytes = 4 << 20;
 constexpr uint64_t kUnregisterRseq = 1;
@@ -115,16 +106,9 @@ Status OutgoingMigration::take_image(Process& p) {
         if (key) d.files.push_back(key->handle);
         return key;
     };
-    std::vector<HomeTid> tids{HomeTid(p.pid.value)};
-    for (auto& [tid, t] : p.threads)
-        if (tid != tids.front()) tids.push_back(tid);
-    if (!table_.thread(tids.front())) return fail(std::string(kLeaderless));
+    if (!table_.thread(HomeTid(p.pid.value))) return fail(std::string(kLeaderless));
     auto unanswered = unanswered_questions();
-    auto vdsos = p.vdsos ? *p.vdsos : vdsos_of(tids.front());
-    disarm_tripwires(p, tids.front());
-    UnfinishedWrites::rewind(p);
-    OMX_TRY(step_out_of_vdsos(tids, vdsos));
-    OMX_TRY(d.writes.write_frames(p));
+    auto tids = OMX_VALUE(prepare_threads_for_dump(p, p.vdsos ? *p.vdsos : vdsos_of(HomeTid(p.pid.value)), d.writes));
     bool may_be_remote = setup_.node_features.has(Feature::remote_memory) && !(p.balanced && p.steering.stays_with_sharers());
     SharingRules rules{.may_be_copied = [this](int file) { return may_map_copy(file, setup_.node_features); },
                        .why_not_exclusive = [&](int file) { return mappings_.why_not_exclusive(p, file); },
@@ -146,26 +130,10 @@ Status OutgoingMigration::take_image(Process& p) {
     }
     leave_out_sent(d.capture.own, image.regions, image.files, d.company->sent);
     OMX_TRY(registry_.quiesce(p, d.state));
-    TraceeMemory memory(tids.front());
     for (auto tid : tids) {
-        auto s = read_thread(tid);
         OMX_TRY(remote_window::robust_word_of(tid, image));
-        if (s.regs.cs != tracee::kCodeSegment64) return fail("it runs 32-bit code");
-        if (auto woken = woken_from_write(p.pid, s.regs, memory); woken && can_begin_anew(*woken)) s.regs = begun_anew(*woken);
-        note_wait_before_leaving(*table_.thread(tid), s.regs, memory, [&] { return slept(*table_.thread(tid)); });
-        auto left = left_of_sleep(table_.thread(tid)->sleeps_here, s.regs, moment);
-        auto interrupted = put_in_front_of_call(s, memory, [&] { return slept(*table_.thread(tid)); });
-        if (!interrupted) return std::unexpected(interrupted.error());
-        if (s.sleep_ns && left) s.sleep_ns = static_cast<uint64_t>(left->count());
-        bool home_makes_it = comes_back(s.regs);
-        table_.thread(tid)->interrupted = home_makes_it ? *interrupted : 0;
-        if (*interrupted && !s.sleep_ns) s.interrupted = as_if_begun_anew(*interrupted);
-        abort_restartable_sequence(s, memory);
-        d.writes.mark(s);
-        auto scheduling = scheduling_of(tid);
-        if (!scheduling) return std::unexpected(scheduling.error());
-        s.scheduling = std::move(*scheduling);
-        d.capture.image.threads.push_back(std::move(s));
+        auto state = OMX_VALUE(dump_thread(*table_.thread(tid), moment, DumpPurpose::migration));
+        d.writes.mark(image.threads.emplace_back(std::move(state)));
     }
     if (unanswered_questions() != unanswered) return fail("its memory, or a process that may share it, waits for a file server");
     return {};
@@ -187,32 +155,17 @@ Status OutgoingMigration::is_alone(Process& p) {
 }
 
 // Asks for the action of SIGTRAP, or sets it again, while the thread is still in its own code: the int3s that a new deputy
-// begins with make it the default one, for everything is blocked there. False: see make_call.
+// begins with make it the default one, for everything is blocked there. False: it is gone.
 Result<bool> OutgoingMigration::trap_action_by_call(Thread& lead, bool sets) {
     auto& d = *lead.process->departure;
     auto& action = *lead.process->trap_action;
-    auto own = [](auto& g) { return g.kind == RegionKind::stack && (g.prot & PROT_WRITE); };
-    auto stack = std::ranges::find_if(d.capture.image.regions, own);
-    auto offset = tracee::syscall_offset_in_vdso();
-    if (stack == d.capture.image.regions.end() || !offset) return fail("its action for SIGTRAP can't be asked for");
-    GuestAddr place(stack->end - OMX_PAGE);
-    TraceeMemory memory(lead.tid);
-    SignalAction before;
-    auto as_bytes = [](SignalAction& a) { return std::as_writable_bytes(std::span(&a, 1)); };
-    user_regs_struct regs{};
-    uint64_t mask = 0;
-    if (memory.read(place, as_bytes(before)) != sizeof before || !tracee::registers(lead.tid, regs) ||
-        !tracee::signal_mask(lead.tid, mask) || !tracee::set_signal_mask(lead.tid, ~uint64_t{0}))
-        return fail("its memory can't be read");
-    if (sets) memory.write(place, as_bytes(action));
-    auto call = regs;
-    call.rip = d.capture.vdso + *offset, call.rax = SYS_rt_sigaction, call.orig_rax = ~uint64_t{0};
-    call.rdi = SIGTRAP, call.rsi = sets ? place.value : 0, call.rdx = sets ? 0 : place.value, call.r10 = sizeof mask;
-    if (!injector_.make_call(lead.tid, call)) return false;
-    if (!sets) memory.read(place, as_bytes(action));
-    memory.write(place, as_bytes(before));
-    tracee::set_registers(lead.tid, regs);
-    tracee::set_signal_mask(lead.tid, mask);
+    auto instruction = tracee::syscall_instruction_at(d.capture.vdso);
+    if (!instruction) return fail("its action for SIGTRAP can't be asked for");
+    BorrowedThread thread(injector_, lead.tid, instruction);
+    OMX_TRY(thread.borrow_scratch(d.capture.image, sizeof action));
+    thread.call(SYS_rt_sigaction, SIGTRAP, sets ? thread.put(action) : 0, sets ? 0 : thread.scratch(), sizeof action.mask);
+    if (thread.is_gone()) return false;
+    if (!sets) action = thread.get<SignalAction>();
     return true;
 }
 
@@ -275,14 +228,12 @@ Status OutgoingMigration::set_out(Process& p) {
 
 // ---- in the deputy's code ----
 
-// Answered in its slot: see take_answers.
+// Answered in its slot: see take_answers. The kernel then forgets those addresses, which mean nothing in a deputy.
 static std::vector<SlotOp> questions(DeputyThread& t) {
     auto& s = *t.process->departure->state_of(t.tid);
-    auto at = own_place(t);
-    Ops ops{op(SYS_sigaltstack, {0, at + offsetof(Asked, stack)}),
-            op(SYS_prctl, {PR_GET_TID_ADDRESS, at + offsetof(Asked, exit_word)}),
-            op(SYS_set_tid_address, {0}),
-            remote_window::guard_robust_word(t, remote_window::robust_word_of(t.tid, t.process->departure->capture.image).value_or(0))};
+    auto ops = ops_for(asking_about_thread(own_place(t)));
+    ops.push_back(op(SYS_set_tid_address, {0}));
+    ops.push_back(remote_window::guard_robust_word(t, remote_window::robust_word_of(t.tid, t.process->departure->capture.image).value_or(0)));
     if (s.rseq) ops.push_back(op(SYS_rseq, {s.rseq, s.rseq_size, kUnregisterRseq, s.rseq_signature}));
     t.asked = true;
     return ops;
@@ -296,11 +247,9 @@ void take_answers(DeputyThread& t) {
     if (!std::exchange(t.asked, false)) return;
     auto s = p.departure ? p.departure->state_of(t.tid) : p.homecoming ? p.homecoming->state_of(t.tid) : nullptr;
     if (!s) return;
-    Asked asked;
+    ThreadAnswers asked;
     std::memcpy(&asked, in_slot(t, own_place(t), sizeof asked), sizeof asked);
-    s->altstack_sp = reinterpret_cast<uint64_t>(asked.stack.ss_sp), s->altstack_size = asked.stack.ss_size;
-    s->altstack_flags = asked.stack.ss_flags & ~SS_ONSTACK;
-    s->clear_child_tid = asked.exit_word;
+    note_answers(*s, asked);
 }
 
 Result<std::vector<SlotOp>> ask_for_actions(DeputyThread& lead) {
@@ -327,20 +276,13 @@ static Result<std::vector<SlotOp>> take_actions(DeputyThread& lead) {
     read_actions(lead, image);
     if (p.untraced_before && has_handler_over(p.pid, image, p.vdsos ? *p.vdsos : vdsos_of(lead.tid)))
         return std::unexpected(Error{"", kHandlerReadsClock});
-    auto ops = asking_for_barriers();
-    ops.push_back(op(SYS_brk, {0}));
-    std::ranges::move(key_ops(asking_for_keys()), std::back_inserter(ops));
-    return ops;
+    return ops_for(asking_about_memory());
 }
 
 // The other threads' places, which the main one maps.
 static Result<std::vector<SlotOp>> make_slots(DeputyProcess& p) {
-    auto& image = p.departure->capture.image;
     auto& slots = *p.slots;
-    image.barriers = barriers_told(slots.slot(0).ops);
-    auto end = static_cast<uint64_t>(slots.slot(0).ops[kBarrierQuestions.size()].result);
-    image.mm.brk = std::max(image.mm.start_brk, end);
-    image.keys = keys_told(&slots.slot(0).ops[kBarrierQuestions.size() + 1]);
+    note_memory_answers(p.departure->capture.image, results_in(slots.slot(0)));
     unsigned last = 0;
     for (auto& [tid, t] : p.threads) {
         if (tid.value == p.pid.value) continue;
@@ -450,7 +392,6 @@ void OutgoingMigration::has_left(Process& p) {
     auto d = p.end_departure();
     p.moves++;
     p.untraced_before = false;
-    p.actions.reset();                                             // it may have changed them at home
     requests_.tell_how_far(p.pid, d->bytes, steady_clock::now() - d->since);
     stats_.processes.push_back({p.pid.value, p.program, "left", "", 0, 0, 0, 0});
     for (auto& s : d->capture.image.threads)
@@ -518,12 +459,10 @@ void OutgoingMigration::stay_here(Process& p, const Reason& why) {
 void OutgoingMigration::take_back_lead(Thread& t, std::string_view why) {
     auto& p = *t.process;
     auto& d = *p.departure;
-    auto offset = tracee::syscall_offset_in_vdso();
     auto& s = d.capture.image.threads.front();
-    auto unmap = s.regs;
-    unmap.rip = d.capture.vdso + offset.value_or(0), unmap.orig_rax = ~uint64_t{0};
-    unmap.rax = SYS_munmap, unmap.rdi = OMX_BLOB_BASE, unmap.rsi = OMX_BLOB_BYTES;
-    if (!injector_.make_call(t.tid, unmap)) return;
+    CallInjector calls(injector_, t.tid, tracee::syscall_instruction_at(d.capture.vdso));
+    calls.call(SYS_munmap, OMX_BLOB_BASE, OMX_BLOB_BYTES);
+    if (calls.is_gone()) return;
     if (auto set = p.trap_action ? trap_action_by_call(t, true) : true; set && !*set) return;
     tracee::set_registers(t.tid, s.regs);
     tracee::set_signal_mask(t.tid, s.blocked);

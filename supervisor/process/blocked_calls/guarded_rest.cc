@@ -12,12 +12,7 @@ namespace omx {
 
 short events_before_rest(HomePid pid, uint64_t nr, uint64_t descriptor) {
     auto file = get_descriptor(HomeTid(pid.value), static_cast<int>(descriptor));
-    auto option = [&](int name) {
-        int value = -1;
-        socklen_t bytes = sizeof value;
-        getsockopt(file.get(), SOL_SOCKET, name, &value, &bytes);
-        return value;
-    };
+    auto option = std::bind_front(socket_option, file.get());
     // A Unix socket gives its error to the half-done call, too.
     if (option(SO_TYPE) != SOCK_STREAM || option(SO_DOMAIN) == AF_UNIX) return 0;
     if (fcntl(file.get(), F_GETFL) & O_NONBLOCK || socket_wait(HomeTid(pid.value), nr, descriptor)) return 0;

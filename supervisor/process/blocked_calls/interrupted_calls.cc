@@ -11,7 +11,6 @@
 #include "loader/image/thread_state.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
-#include "remote/process/records/guest_process_memory.h"
 #include "protocol/base/kernel_abi.h"
 #include "loader/tracing/tracee.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
@@ -29,11 +28,6 @@ bool may_count_time(HomeTid tid) {
     int nr = call.nr;
     if (nr == SYS_futex) return is_relative_futex_wait(SYS_futex, call.args);
     return nr != SYS_pause && nr != SYS_wait4 && nr != SYS_waitid && nr != SYS_rt_sigsuspend;
-}
-
-bool interrupted(int64_t result) {
-    return result == -abi::kErestartSys || result == -abi::kErestartNoIntr || result == -abi::kErestartNoHand ||
-           result == -abi::kErestartBlock || result == -EINTR;
 }
 
 uint64_t less(uint64_t timeout_ms, const Waited& waited) {
@@ -125,9 +119,16 @@ uint16_t as_if_begun_anew(uint16_t interrupted) {
     return as_it_is ? interrupted : uint16_t{abi::kErestartNoHand};
 }
 
+// A thread that the kernel has already set up for a restart still has the call's number in orig_rax.
+bool is_behind_interrupted_call(const user_regs_struct& r) {
+    auto code = -static_cast<int64_t>(r.rax);
+    return static_cast<int64_t>(r.orig_rax) >= 0 && (code == EINTR || begins_again(code));
+}
+
+bool ends_with_eintr(uint64_t nr) { return time_out_of(nr) && nr != SYS_io_getevents && nr != SYS_io_uring_enter; }
+
 bool stands_at_system_call(const user_regs_struct& r, GuestMemory& memory) {
-    constexpr uint16_t kCall = 0x050f;
-    return read_at<uint16_t>(memory, r.rip) == kCall;
+    return read_at<uint16_t>(memory, r.rip) == abi::kSyscallCode;
 }
 
 void put_back_in_call(user_regs_struct& r, GuestMemory& memory) {
@@ -161,7 +162,7 @@ bool may_enter_again(HomeTid tid, user_regs_struct r) {
 Result<uint16_t> put_in_front_of_call(ThreadState& s, GuestMemory& memory, const Waited& waited) {
     auto& r = s.regs;
     put_back_in_call(r, memory);
-    bool in_call = static_cast<int64_t>(r.orig_rax) >= 0 && interrupted(static_cast<int64_t>(r.rax));
+    bool in_call = is_behind_interrupted_call(r);
     auto number = std::exchange(r.orig_rax, ~uint64_t{0});
     if (!in_call) return 0;
     auto meant = static_cast<uint16_t>(-static_cast<int64_t>(r.rax));

@@ -4,6 +4,7 @@
 #include <functional>
 #include <optional>
 
+#include "loader/os/call_registers.h"
 #include "loader/tracing/asleep.h"
 #include "loader/image/image.h"
 #include "protocol/wire/frames.h"
@@ -14,6 +15,9 @@ namespace omx {
 // As time_asleep, but empty at once for a call that has no relative time-out.
 std::optional<Asleep> asleep(HomeTid);
 
+bool is_behind_interrupted_call(const user_regs_struct&);
+// Whether a deputy's wait says EINTR whatever has woken it.
+bool ends_with_eintr(uint64_t nr);
 bool stands_at_system_call(const user_regs_struct&, GuestMemory&);
 // Who is stopped twice in a row may stand in front of his call: the kernel has seen to it that he makes it again. As if it had not
 // yet, so that a signal that comes now ends the call.
@@ -32,8 +36,6 @@ struct SleepsHere {
 std::optional<std::chrono::nanoseconds> left_of_sleep(const std::optional<SleepsHere>&, user_regs_struct&,
                                                       std::chrono::steady_clock::time_point at);
 
-// Whether the kernel makes a call again that ends so (ERESTARTSYS …).
-constexpr bool begins_again(int64_t code) { return code == 512 || code == 513 || code == 514 || code == 516; }
 // Of a thread in front of its call: whether its guest will ask home to make it.
 bool comes_back(const user_regs_struct&);
 // How a call ends elsewhere that was interrupted so: the kernel's own ways to resume a wait, or to end it by EINTR whoever

@@ -31,13 +31,6 @@ bool takes_all(HomePid pid, int number, bool reads) {
     return !info.text().empty() && !(info.flags() & O_NONBLOCK);
 }
 
-std::vector<iovec> pieces_at(uint64_t address, uint64_t count, ProcessMemory& memory) {
-    std::vector<iovec> pieces(std::min<uint64_t>(count, UIO_MAXIOV));
-    auto bytes = std::as_writable_bytes(std::span(pieces));
-    if (memory.read(GuestAddr(address), bytes) != bytes.size()) pieces.clear();
-    return pieces;
-}
-
 bool has_message(const user_regs_struct& regs) { return regs.orig_rax == SYS_sendmsg || regs.orig_rax == SYS_recvmsg; }
 
 std::optional<msghdr> message_of(const user_regs_struct& regs, ProcessMemory& memory) {
@@ -65,23 +58,12 @@ bool may_be_cut_short(const user_regs_struct& regs) {
 }
 
 std::optional<LongWrite> woken_from_write(HomePid pid, const user_regs_struct& regs, ProcessMemory& memory) {
-    constexpr uint64_t kLongestTransfer = 0x7ffff000;      // The kernel's MAX_RW_COUNT.
-    if (!may_be_cut_short(regs)) return std::nullopt;
-    LongWrite w{.regs = regs, .pieces = {}, .total = 0, .done = regs.rax};
+    if (!may_be_cut_short(regs) || (has_message(regs) && !message_of(regs, memory))) return std::nullopt;
     auto number = static_cast<int>(regs.rdi);
-    if (has_message(regs)) {
-        if (auto message = message_of(regs, memory))
-            w.pieces = pieces_at(reinterpret_cast<uint64_t>(message->msg_iov), message->msg_iovlen, memory);
-    } else if (regs.orig_rax == SYS_writev || regs.orig_rax == SYS_pwritev2) {
-        w.pieces = pieces_at(regs.rsi, regs.rdx, memory);
-    } else if (regs.orig_rax == SYS_sendfile) {            // To a pipe it waits only before its first byte.
-        if (is_whole_stream(pid, number)) w.total = std::min<uint64_t>(regs.r10, kLongestTransfer);
-    } else {
-        w.total = regs.orig_rax == SYS_getrandom ? regs.rsi : regs.rdx;
-    }
-    for (auto& piece : w.pieces) w.total += piece.iov_len;
-    if (w.done >= std::min(w.total, kLongestTransfer)) return std::nullopt;
-    return regs.orig_rax == SYS_getrandom || takes_all(pid, number, can_begin_anew(w)) ? std::optional(w) : std::nullopt;
+    // To a pipe, sendfile waits only before its first byte.
+    if (regs.orig_rax == SYS_sendfile && !is_whole_stream(pid, number)) return std::nullopt;
+    auto w = unfinished_transfer(regs, memory);
+    return w && (regs.orig_rax == SYS_getrandom || takes_all(pid, number, can_begin_anew(*w))) ? w : std::nullopt;
 }
 
 bool can_begin_anew(const LongWrite& w) {
@@ -90,8 +72,7 @@ bool can_begin_anew(const LongWrite& w) {
 
 user_regs_struct begun_anew(const LongWrite& w) {
     auto regs = w.regs;
-    regs.rax = std::exchange(regs.orig_rax, ~uint64_t{0});
-    regs.rip -= 2;
+    rewind_call(regs);
     return regs;
 }
 

@@ -46,13 +46,16 @@ std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) 
                       !(fcntl(file.get(), F_GETFL) & O_NONBLOCK)};
 }
 
+int socket_option(int fd, int name) {
+    int value = -1;
+    socklen_t bytes = sizeof value;
+    return getsockopt(fd, SOL_SOCKET, name, &value, &bytes) == 0 ? value : -1;
+}
+
 bool is_whole_stream(HomePid pid, int number) {
     auto file = get_descriptor(HomeTid(pid.value), number);
-    int type = 0;
-    socklen_t bytes = sizeof type;
     pollfd look{file.get(), 0, 0};
-    return getsockopt(file.get(), SOL_SOCKET, SO_TYPE, &type, &bytes) == 0 && type == SOCK_STREAM &&
-           !(poll(&look, 1, 0) > 0 && look.revents & POLLERR);
+    return socket_option(file.get(), SO_TYPE) == SOCK_STREAM && !(poll(&look, 1, 0) > 0 && look.revents & POLLERR);
 }
 
 }  // namespace omx

@@ -20,5 +20,7 @@ std::optional<SocketWait> socket_wait(HomeTid, uint64_t nr, uint64_t first);
 
 // Whether a socket of a process takes and gives bytes without bounds of messages, and no error waits there to be told.
 bool is_whole_stream(HomePid, int number);
+// An integer at the level SOL_SOCKET, or -1 if the descriptor is no socket.
+int socket_option(int fd, int name);
 
 }  // namespace omx

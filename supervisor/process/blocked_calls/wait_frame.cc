@@ -15,8 +15,6 @@ namespace omx {
 using namespace std::chrono;
 
 namespace {
-constexpr uint64_t kCallBytes = 2, kRedZoneBytes = 128;
-
 struct WaitFrame {
     uint64_t nr = 0;
     std::array<uint64_t, 4> args{};
@@ -31,7 +29,7 @@ static_assert(offsetof(WaitFrame, nr) == OMX_WAIT_NR && offsetof(WaitFrame, args
 static_assert(offsetof(WaitFrame, return_to) == OMX_WAIT_RETURN);
 static_assert(offsetof(WaitFrame, timed_out) == OMX_WAIT_TIMED_OUT);
 static_assert(offsetof(WaitFrame, socket.revents) == OMX_WAIT_REVENTS);
-static_assert(sizeof(WaitFrame) + kRedZoneBytes == OMX_WAIT_DEPTH);
+static_assert(sizeof(WaitFrame) + abi::kRedZoneBytes == OMX_WAIT_DEPTH);
 
 uint64_t offset_of_wait_code() {
     static const uint64_t offset = vdso_symbol(our_vdso(), "__omx_wait").value_or(0);
@@ -42,12 +40,6 @@ bool is_wait_code(GuestMemory& memory, uint64_t address) {
     std::array<std::byte, 48> code{};
     return memory.read(GuestAddr(address), code) == code.size() &&
            std::ranges::equal(code, our_vdso().subspan(offset_of_wait_code(), code.size()));
-}
-
-// A thread that the kernel has already set up for a restart still has the call's number in orig_rax.
-bool is_behind_interrupted_call(const user_regs_struct& regs) {
-    auto code = -static_cast<int64_t>(regs.rax);
-    return static_cast<int64_t>(regs.orig_rax) >= 0 && (code == EINTR || begins_again(code));
 }
 }  // namespace
 
@@ -60,7 +52,7 @@ bool enter_wait_frame(user_regs_struct& regs, GuestMemory& memory, uint64_t vdso
     auto left = std::max<nanoseconds>(nanoseconds(0), began + time_out.length - steady_clock::now());
     WaitFrame frame{.nr = nr,
                     .args = {regs.rdi, regs.rsi, regs.rdx, regs.r10},
-                    .return_to = behind ? regs.rip : regs.rip + kCallBytes,
+                    .return_to = behind ? regs.rip : regs.rip + abi::kSyscallBytes,
                     .timed_out = -int64_t{time_out.socket_error},
                     .left = {left / seconds(1), (left % seconds(1)).count()},
                     .socket = {static_cast<int>(regs.rdi), time_out.socket_events, 0},
@@ -68,7 +60,7 @@ bool enter_wait_frame(user_regs_struct& regs, GuestMemory& memory, uint64_t vdso
     uint64_t at = regs.rsp - OMX_WAIT_DEPTH, left_at = at + offsetof(WaitFrame, left);
     if (memory.write(GuestAddr(at), std::as_bytes(std::span(&frame, 1))) != sizeof frame) return false;
     regs.rsp = at;
-    regs.rip = behind ? code + kCallBytes : code;
+    regs.rip = behind ? code + abi::kSyscallBytes : code;
     if (time_out.argument) {
         (*time_out.argument == 2 ? regs.rdx : regs.r10) = left_at;
         return true;
@@ -84,13 +76,13 @@ std::optional<steady_clock::time_point> leave_wait_frame(user_regs_struct& regs,
     auto& nr = behind ? regs.orig_rax : regs.rax;
     bool polls = nr == SYS_ppoll;
     if (!polls && !timespec_argument(nr)) return std::nullopt;
-    uint64_t call = behind ? regs.rip - kCallBytes : regs.rip;
+    uint64_t call = behind ? regs.rip - abi::kSyscallBytes : regs.rip;
     if (!is_wait_code(memory, polls ? call - OMX_WAIT_POLL_CALL : call)) return std::nullopt;
     WaitFrame frame;
     if (!read_object(memory, regs.rsp, frame)) return std::nullopt;
     nr = frame.nr;
     std::tie(regs.rdi, regs.rsi, regs.rdx, regs.r10) = std::tuple_cat(frame.args);
-    regs.rip = behind ? frame.return_to : frame.return_to - kCallBytes;
+    regs.rip = behind ? frame.return_to : frame.return_to - abi::kSyscallBytes;
     regs.rsp += OMX_WAIT_DEPTH;
     return steady_clock::time_point(nanoseconds(frame.began_ns));
 }

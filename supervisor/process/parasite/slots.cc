@@ -20,6 +20,22 @@ uint64_t round_to_pages(uint64_t n) { return (n + OMX_PAGE - 1) & ~uint64_t{OMX_
 
 SlotOp op(uint32_t nr, std::array<uint64_t, 6> args, uint32_t flags) { return SlotOp{nr, flags, args, 0}; }
 
+void append_ops(std::vector<SlotOp>& ops, const SystemCalls& calls, uint32_t flags) {
+    for (const auto& call : calls) ops.push_back(op(call.nr, call.args, flags | (call.may_fail ? OMX_OP_MAY_FAIL : 0)));
+}
+
+std::vector<SlotOp> ops_for(const SystemCalls& calls, uint32_t flags) {
+    std::vector<SlotOp> ops;
+    append_ops(ops, calls, flags);
+    return ops;
+}
+
+std::vector<int64_t> results_in(Slot& slot) {
+    std::vector<int64_t> results;
+    for (const auto& done : std::span(ops_of(slot), slot.op_count)) results.push_back(done.result);
+    return results;
+}
+
 bool is_in_deputy_area(AddressRange range) {
     constexpr std::pair<uint64_t, uint64_t> places[] = {
         {OMX_BLOB_BASE, OMX_BLOB_BYTES}, {OMX_SLOTS_BASE, OMX_SLOTS_SPAN + OMX_WINDOW_SPAN},

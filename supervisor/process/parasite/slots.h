@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "loader/image/image.h"
+#include "loader/image/system_call.h"
 #include "protocol/syscalls/marshal.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/base/unique_mapping.h"
@@ -94,6 +95,10 @@ private:
 using Errands = std::deque<std::function<Result<std::vector<SlotOp>>()>>;
 
 SlotOp op(uint32_t nr, std::array<uint64_t, 6> args, uint32_t flags = 0);
+void append_ops(std::vector<SlotOp>&, const SystemCalls&, uint32_t flags = 0);
+std::vector<SlotOp> ops_for(const SystemCalls&, uint32_t flags = 0);
+// Of the operations that were posted last.
+std::vector<int64_t> results_in(Slot&);
 
 bool is_in_deputy_area(AddressRange);
 // Whether a program with these could be in one address space with its deputy, which it is for a moment on each journey.

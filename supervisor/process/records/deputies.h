@@ -49,7 +49,6 @@ struct DeputyThread {
     int32_t pidfd_of_child = -1;                           // that its last clone has opened
     // It has been interrupted by us in the middle of a call, and makes it again at home: as it stood at that call's end.
     struct { uint64_t rip = 0, rax = 0, orig_rax = 0; } interrupted_at;
-    bool sets_actions = false;                             // what it was posted may change what its process does at signals
     std::optional<uint64_t> new_mask;                      // of its guest, to be set before the next call
     ToldCalls told;                                        // by its guest, likewise: libraries closed
     bool trap_blocked = false;                             // SIGTRAP, by its guest: see mend_trap
@@ -107,9 +106,7 @@ struct DeputyProcess {
     bool identity_changed = false;            // its uid, capabilities or limits may differ from the supervisor's (F22)
     bool raises_privileges = false;           // the file of its program does
     bool identity_unsure = false;             // … by the call that it makes: to be looked at behind it
-    struct Actions { uint64_t ignored, handled; };
     std::optional<Vdsos> vdsos;               // where they are, once somebody has asked while it is at home
-    std::optional<Actions> actions;           // by signal, if they are known: see actions_of
     // Signals that are ignored since their handler has run (SA_RESETHAND). The deputy has it still: to set the default would discard
     // one that is pending.
     uint64_t used_up = 0;
@@ -145,7 +142,7 @@ struct DeputyProcess {
         state.relocate(away_now);
         why = std::move(reason);
         since = std::chrono::steady_clock::now();
-        actions.reset(), used_up = 0;
+        used_up = 0;
         vdsos.reset();
         names_from.reset();
     }

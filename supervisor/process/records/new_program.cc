@@ -1,7 +1,8 @@
 #include "loader/os/elf_reader.h"
+#include "loader/os/cpu_usage.h"
 #include "loader/os/mount_kinds.h"
-#include "loader/procfs/proc_files.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/descriptor_io.h"
 #include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/os/home_clocks.h"
 #include "supervisor/process/records/new_program.h"
@@ -57,12 +58,6 @@ Judgement judge_sanitizer(SanitizerKind kind) {
 }
 
 // ---- privileges ----
-
-// Empty: it can't be read, or is gone.
-std::string text_of(HomePid pid, const char* file) {
-    auto process = ProcDir::open(pid);
-    return process ? process->read_text(file).value_or("") : "";
-}
 
 bool has_capabilities(int executable) { return fgetxattr(executable, "security.capability", nullptr, 0) > 0; }
 
@@ -124,15 +119,6 @@ void add_privileges_and_sanitizer(int executable, ServedProgram& program) {
     program.sanitizer = sanitizer_of(executable);
 }
 
-SanitizerKind LeakCheckers::in(int executable) {
-    struct stat s;
-    if (fstat(executable, &s) != 0) return SanitizerKind::none;
-    Key key{s.st_dev, s.st_ino, s.st_size, s.st_ctim.tv_sec, s.st_ctim.tv_nsec};
-    if (auto it = known_.find(key); it != known_.end()) return it->second;
-    if (known_.size() >= kRemembered) known_.clear();
-    return known_[key] = sanitizer_of(executable);
-}
-
 // With a zero byte before each.
 static std::string strings_in(HomePid pid, AddressRange range) {
     constexpr uint64_t most = 8 << 20;                      // the kernel takes no more
@@ -151,19 +137,13 @@ Judgement judge_arguments(HomePid pid, AddressRange arguments) {
 }
 
 // Such a library may also come from outside the file.
-static SanitizerKind preloaded_sanitizer(HomePid pid) {
-    constexpr std::string_view variable("\0LD_PRELOAD=", 12);
-    auto text = '\0' + text_of(pid, "environ");
-    auto at = text.find(variable);
-    return at == text.npos ? SanitizerKind::none : sanitizer_named(text.c_str() + at + variable.size());
-}
+static SanitizerKind preloaded_sanitizer(HomePid pid) { return sanitizer_named(variable_of(pid, "LD_PRELOAD")); }
 
 std::string program_of(HomePid pid) {
     char path[4096];
     auto n = readlink(fmt::format("/proc/{}/exe", pid.value).c_str(), path, sizeof path);
     if (n > 0) return {path, static_cast<size_t>(n)};
-    auto name = text_of(pid, "comm");
-    return name.substr(0, name.find('\n'));
+    return first_line(fmt::format("/proc/{}/comm", pid.value));
 }
 
 Judgement judge_new_program(HomePid pid, bool privileged, LeakCheckers& leak_checkers, bool was_away) {
@@ -179,10 +159,10 @@ Judgement judge_new_program(HomePid pid, bool privileged, LeakCheckers& leak_che
         return {Hold::exec_again, fmt::format("it gets privileges ({}), which no traced process gets", how)};
     auto program = program_of(pid);
     if (sets_up_containers(program)) return {Hold::keep, "it sets up a container at home", !how.empty()};
-    if (traces_others(program))
-        return {Hold::let_go, "it traces others, which no traced process's children let it"};
-    if (served && !served->is_read) return {Hold::keep, "the server of its file has not let omxsup read it", !how.empty()};
-    auto kind = std::max(served ? served->sanitizer : leak_checkers.in(executable.get()), preloaded_sanitizer(pid));
+    if (traces_others(program)) return {Hold::let_go, "it traces others, which no traced process's children let it"};
+    if (served && !served->is_read)
+        return {Hold::keep, "the server of its file has not let omxsup read it", !how.empty()};
+    auto kind = std::max(leak_checkers.of(pid), preloaded_sanitizer(pid));
     if (kind != SanitizerKind::none) return judge_sanitizer(kind);
     return {Hold::keep, was_away ? "" : bound_to_home(pid), !how.empty()};
 }

@@ -1,30 +1,18 @@
 // A program that was just exec'ed, looked at from outside: whether being traced would change what it does.
 #pragma once
-#include <map>
 #include <string>
-#include <tuple>
 
 #include "protocol/base/result.h"
 #include "protocol/base/types.h"
 #include "protocol/base/unique_fd.h"
-#include "supervisor/process/records/served_programs.h"
+#include "supervisor/process/records/program_fact.h"
 #include "supervisor/process/state/judgement.h"
 
 namespace omx {
 
-// Says of executables which such runtime they hold. Remembers what it has read: a job executes the same few programs again and again.
-class LeakCheckers {
-public:
-    SanitizerKind in(int executable);
-
-private:
-    using Key = std::tuple<uint64_t, uint64_t, int64_t, int64_t, int64_t>;  // device, inode, size, ctime
-    static constexpr size_t kRemembered = 4096;
-    std::map<Key, SanitizerKind> known_;
-};
-
 // By an ELF file's dynamic names.
 SanitizerKind sanitizer_of(int executable);
+using LeakCheckers = ProgramFact<SanitizerKind, &ServedProgram::sanitizer, sanitizer_of>;
 // Whether it imports a function that pins a thread to CPUs.
 bool sets_affinity(int executable);
 

@@ -50,11 +50,7 @@ bool is_pipe(const UniqueFd& file) {
 }
 
 // 0 if it is no socket.
-int socket_type(const UniqueFd& file) {
-    int type = 0;
-    socklen_t bytes = sizeof type;
-    return getsockopt(file.get(), SOL_SOCKET, SO_TYPE, &type, &bytes) == 0 ? type : 0;
-}
+int socket_type(const UniqueFd& file) { return std::max(0, socket_option(file.get(), SO_TYPE)); }
 
 // The rest would wait for all of that time again.
 bool has_time_out(HomePid pid, const user_regs_struct& regs) {

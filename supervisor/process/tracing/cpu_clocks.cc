@@ -50,7 +50,7 @@ void on_watched_call(DeputyThread& t, const user_regs_struct& regs) {
     if (t.waits_on && (interrupted || result == -ENOSYS)) t.waits_on->sleeps++;
     auto args = call_arguments(regs);
     // A 32-bit program gives the same numbers to other calls.
-    if (result < 0 || regs.cs != tracee::kCodeSegment64) return;
+    if (result < 0 || !is_64_bit(regs)) return;
     TraceeMemory memory(t.tid);
     if (reads_usage(regs.orig_rax)) p.usage.add_to_answer(regs.orig_rax, args, result, memory, is_reaped);
     if (reads_cpu_time(regs.orig_rax, args))

@@ -11,14 +11,13 @@
 #include <cstring>
 #include <sys/mman.h>
 
-#include "loader/image/thread_state.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/table.h"
 #include "remote/process/records/guest_process_memory.h"
-#include "supervisor/base/slow_io/tracee_memory.h"
 #include "loader/os/local_files.h"
 #include "supervisor/process/records/dispositions.h"
 #include "supervisor/process/records/process_table.h"
+#include "supervisor/process/tracing/borrowed_thread.h"
 
 namespace omx {
 
@@ -63,8 +62,6 @@ void hand_over(Slot& slot, uint32_t state) {
 }
 
 void DeputyInjector::post(Thread& t, const std::vector<SlotOp>& ops, bool async) {
-    t.sets_actions = std::ranges::find(ops, uint32_t{SYS_rt_sigaction}, &SlotOp::nr) != ops.end();
-    if (t.sets_actions) t.process->actions.reset();
     for (auto& o : ops)
         if (o.nr == SYS_rt_sigaction && o.args[1] && ignored_by_default(static_cast<int>(o.args[0])))
             t.process->used_up &= ~bit(static_cast<int>(o.args[0]));
@@ -136,6 +133,16 @@ bool interrupt(DeputyThread& t) {
     return tracee::interrupt(t.tid);
 }
 
+// A stopped thread goes on at this label, and does not restart the call that it was in. False: it is gone.
+bool enter_blob(DeputyThread& t, const char* label) {
+    user_regs_struct regs;
+    if (!tracee::registers(t.tid, regs)) return false;
+    regs.rip = blob_address(label);
+    regs.r15 = SlotMemory::slot_address(t.slot).value;
+    regs.orig_rax = abi::kNoCall;
+    return tracee::set_registers(t.tid, regs);
+}
+
 void unpark(DeputyThread& t) {
     if (std::exchange(t.parked, false)) tracee::resume(t.tid);
 }
@@ -143,6 +150,7 @@ void unpark(DeputyThread& t) {
 // To the next stop at a system call, where that is certain to come at once. False: it is dying, which has been seen to.
 // A stop for job control, which nothing can block, begins meanwhile but doesn't hold this thread up: here it is between
 // two programs, or in front of a call of ours. We are told of it again when we ask, unless SIGCONT has ended it.
+// A single step would not do: it is a trap, and where SIGTRAP is blocked or ignored its action would be lost.
 bool DeputyInjector::reach_call_stop(HomeTid tid) {
     bool told = false;
     for (int signal = 0;;) {
@@ -159,32 +167,14 @@ bool DeputyInjector::reach_call_stop(HomeTid tid) {
     return true;
 }
 
-// Has a thread whose signals are blocked make one call, with these registers, which point at a system call instruction.
-// It stands behind it then. Not by a single step: that would be a trap, and where SIGTRAP is blocked or ignored its action
-// would be lost. False: it is ending, or another thread has executed a program in its place; that has been seen to.
-bool DeputyInjector::make_call(HomeTid tid, const user_regs_struct& regs) {
-    tracee::set_registers(tid, regs);
-    return reach_call_stop(tid) && reach_call_stop(tid);
-}
-
-// Of a thread in its own code, at a stop where it looks at signals. It stands as it did afterwards, at a stop of that `status`.
-// Gives what the call has returned; nullopt: it doesn't stand there any more.
-std::optional<int64_t> DeputyInjector::call_in_place(HomeTid tid, uint64_t instruction, uint64_t nr, std::array<uint64_t, 2> args, int& status) {
-    auto before = read_thread(tid);
-    TraceeMemory memory(tid);
-    abort_restartable_sequence(before, memory);
-    auto call = before.regs;
-    call.rip = instruction, call.orig_rax = ~uint64_t{0};
-    call.rax = nr, call.rdi = args[0], call.rsi = args[1];
-    tracee::set_signal_mask(tid, ~uint64_t{0});
-    if (!make_call(tid, call)) return std::nullopt;
-    tracee::registers(tid, call);
-    auto stands = stop_where_calls_restart(tid);
-    if (!stands) return std::nullopt;
-    status = *stands;
-    tracee::set_registers(tid, before.regs);
-    tracee::set_signal_mask(tid, before.blocked);
-    return static_cast<int64_t>(call.rax);
+// Of a thread in its own code, at a stop where it looks at signals. It stands as it did afterwards, at a stop of that
+// `status`. Gives what the call has returned; nullopt: it doesn't stand there any more.
+std::optional<int64_t> DeputyInjector::call_in_place(HomeTid tid, uint64_t instruction, uint64_t nr,
+                                                     std::array<uint64_t, 2> args, int& status) {
+    BorrowedThread thread(*this, tid, instruction);
+    auto result = thread.call(static_cast<uint32_t>(nr), args[0], args[1]);
+    status = thread.stop_where_calls_restart().value_or(status);
+    return thread.is_gone() ? std::nullopt : std::optional(result);
 }
 
 // From a stop at a call's end to one where the kernel looks at signals: only there it restarts what was interrupted. Everything is
@@ -242,39 +232,23 @@ void DeputyInjector::wait_for_deputy(HomeTid tid, bool (*is_at_it)(const Thread&
     }
 }
 
-// Maps the blob by one injected mmap and points the process at it. Signals are blocked until it waits in its slot. False:
-// see make_call.
+// Maps the blob by one injected mmap and points the process at it. Signals are blocked until it waits in its slot.
+// False: it is gone.
 Result<bool> DeputyInjector::place_blob(Thread& t, uint64_t vdso, user_regs_struct regs) {
-    auto offset = tracee::syscall_offset_in_vdso();
-    if (!offset || !vdso) return fail("no vDSO here to make the first call with");
-    uint64_t mask = 0;
-    if (!tracee::signal_mask(t.tid, mask) || !tracee::set_signal_mask(t.tid, ~uint64_t{0}))
-        return fail("the process is gone");
-    t.process->mask_after_exec = mask;
-
-    auto injected = regs;
-    injected.rip = vdso + *offset;
-    injected.rax = SYS_mmap;
-    injected.orig_rax = ~uint64_t{0};
-    injected.rdi = OMX_BLOB_BASE, injected.rsi = OMX_BLOB_BYTES, injected.rdx = PROT_READ | PROT_EXEC;
-    injected.r10 = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, injected.r8 = ~uint64_t{0}, injected.r9 = 0;
-    if (!make_call(t.tid, injected)) return false;
-    if (!tracee::registers(t.tid, injected)) return fail("the process was killed meanwhile");
-    auto go_back = [&](std::string why) {
-        tracee::set_registers(t.tid, regs);
-        tracee::set_signal_mask(t.tid, mask);
-        t.process->mask_after_exec.reset();
-        return fail(std::move(why));
-    };
-    if (injected.rax != OMX_BLOB_BASE)
-        return go_back(fmt::format("can't map the deputy's code ({})", static_cast<int64_t>(injected.rax)));
-    UniqueFd memory(open(fmt::format("/proc/{}/mem", t.tid.value).c_str(), O_RDWR | O_CLOEXEC));
-    auto size = static_cast<size_t>(omx_blob_end - omx_blob_begin);
-    if (!memory || pwrite(memory.get(), omx_blob_begin, size, OMX_BLOB_BASE) != static_cast<ssize_t>(size))
-        return go_back("can't write the deputy's code");
-    injected.rip = blob_address(omx_blob_process_start);
-    injected.orig_rax = ~uint64_t{0};
-    if (!tracee::set_registers(t.tid, injected)) return fail("the process was killed meanwhile");
+    auto instruction = tracee::syscall_instruction_at(vdso);
+    if (!instruction) return fail("no vDSO here to make the first call with");
+    tracee::set_registers(t.tid, regs);
+    BorrowedThread thread(*this, t.tid, instruction);
+    auto at = thread.call(SYS_mmap, OMX_BLOB_BASE, OMX_BLOB_BYTES, PROT_READ | PROT_EXEC,
+                          MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, -1);
+    if (thread.is_gone()) return false;
+    if (at != OMX_BLOB_BASE) return fail(fmt::format("can't map the deputy's code ({})", at));
+    if (!ProcessMemory(t.tid).write_forced(GuestAddr(OMX_BLOB_BASE),
+                                           std::as_bytes(std::span(omx_blob_begin + 0, omx_blob_end + 0))))
+        return fail("can't write the deputy's code");
+    if (!enter_blob(t, omx_blob_process_start)) return fail("the process was killed meanwhile");
+    thread.keep();
+    t.process->mask_after_exec = thread.own_mask();
     return true;
 }
 

@@ -5,6 +5,7 @@
 #include <optional>
 #include <vector>
 
+#include "loader/tracing/call_injector.h"
 #include "loader/tracing/tracee.h"
 #include "supervisor/process/records/deputies.h"
 
@@ -12,7 +13,7 @@ namespace omx {
 
 class ProcessTable;
 
-class DeputyInjector {
+class DeputyInjector : public CallRunner {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
@@ -27,10 +28,9 @@ public:
     bool wait_inline(Thread&, int64_t patience_us);
     std::optional<int64_t> call_in_place(HomeTid, uint64_t instruction, uint64_t nr, std::array<uint64_t, 2>,
                                          int& status);
-    bool reach_call_stop(HomeTid);
-    bool make_call(HomeTid, const user_regs_struct&);
+    bool reach_call_stop(HomeTid) override;
     void run_now(Process&, std::vector<SlotOp>);
-    std::optional<int> stop_where_calls_restart(HomeTid);
+    std::optional<int> stop_where_calls_restart(HomeTid) override;
     Result<bool> next_errand(Thread&, Errands&);
     Result<bool> place_blob(Thread&, uint64_t vdso, user_regs_struct);
     void wait_for_deputy(HomeTid, bool (*is_at_it)(const Thread&));
@@ -43,6 +43,7 @@ private:
 };
 
 void hand_over(Slot&, uint32_t state);
+bool enter_blob(DeputyThread&, const char* label);
 void unpark(DeputyThread&);
 bool interrupt(DeputyThread&);
 DeputyThread& ending_thread(DeputyProcess&);

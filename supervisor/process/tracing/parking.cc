@@ -5,7 +5,6 @@
 
 #include "loader/image/thread_state.h"
 #include "loader/tracing/tracee.h"
-#include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 
 namespace omx {
@@ -23,10 +22,9 @@ bool await_event_stop(ParkedThread& thread) {
 
 // A supervisor that has died in the middle of this may have let the thread go on already.
 void restore_parked(const ParkedThread& thread) {
-    constexpr uint64_t kInstructionBytes = 2;
     user_regs_struct now{};
     if (thread.site) {
-        if (!tracee::registers(thread.tid, now) || now.rip - thread.site > kInstructionBytes) return;
+        if (!tracee::registers(thread.tid, now) || now.rip - thread.site > abi::kSyscallBytes) return;
         tracee::set_registers(thread.tid, thread.registers);
     }
     tracee::set_signal_mask(thread.tid, thread.blocked);
@@ -44,7 +42,7 @@ void park(std::span<ParkedThread> threads) {
         abort_restartable_sequence(state, memory);
         thread.registers = state.regs;
         // Unlike other waits, pause leaves alone what the kernel needs to go on with an interrupted sleep.
-        state.regs.rip = thread.site, state.regs.rax = SYS_pause, state.regs.orig_rax = ~uint64_t{0};
+        point_at_call(state.regs, thread.site, SYS_pause, call_arguments(state.regs));
         tracee::set_registers(thread.tid, state.regs);
     }
 }

@@ -36,7 +36,7 @@ private:
         return page_ + static_cast<uint64_t>(label - &omx_tripwire_start[0]);
     }
     [[nodiscard]] bool is_in_page() const { return regs_.rip - page_ < kPage; }
-    bool is_before_call();
+    bool is_before_call() { return stands_at_system_call(regs_, memory_); }
     void announce();
     Step step();
     void enter_call();
@@ -64,12 +64,6 @@ bool WayOut::is_open() {
     return !((status.mask("SigIgn") | status.pending()) & bit(SIGTRAP));
 }
 
-bool WayOut::is_before_call() {
-    constexpr uint16_t kSyscall = 0x050f;
-    uint16_t code = 0;
-    return read_object(memory_, regs_.rip, code) && code == kSyscall;
-}
-
 // It replaces the check's own calls, which would see the wrong mask. A needless announcement only costs stops.
 void WayOut::announce() {
     if (auto& tripwires = thread_.process->tripwires)
@@ -81,7 +75,7 @@ void WayOut::announce() {
 
 // It goes on through interrupts and job control, because only the stop for a signal can deliver ours.
 WayOut::Step WayOut::step() {
-    for (long passed = 0; ptrace(PTRACE_SINGLESTEP, tid_.value, 0L, passed) == 0;) {
+    for (long passed = 0; tracee::request(PTRACE_SINGLESTEP, tid_, 0, passed);) {
         const auto status = await_stop(tid_);
         const bool is_event_stop = status && tracee::event_of(*status) == PTRACE_EVENT_STOP;
         siginfo_t met{};
@@ -120,7 +114,7 @@ bool WayOut::take() {
             break;
     }
     if (last == Step::ends) return false;
-    ptrace(PTRACE_SETSIGINFO, tid_.value, 0L, &info_);
+    tracee::set_signal_info(tid_, info_);
     // A call would swallow the interrupt that brings back a group-stop.
     const bool enters = may_wait && has_to_go_on() && is_before_call() && !owes_stop_;
     if (enters) enter_call();

@@ -13,6 +13,7 @@
 #include "loader/os/task_status.h"
 #include "protocol/base/masks.h"
 #include "supervisor/process/records/process_table.h"
+#include "supervisor/process/tracing/borrowed_thread.h"
 #include "supervisor/process/tracing/deputy_injector.h"
 #include "supervisor/process/tripwires/layout.h"
 #include "supervisor/process/tripwires/libc_patch.h"
@@ -102,26 +103,13 @@ bool hold_outside_libc(const std::vector<DeputyThread*>& threads, const LibcPatc
 // Has a thread that is stopped behind a call map both pages. Gives nothing if it has left its stop. A child of fork
 // finds the switches off, so that they are never on without its supervisor's knowledge.
 std::optional<bool> map_pages(HomeTid tid, const user_regs_struct& regs, uint64_t page, DeputyInjector& injector) {
-    constexpr uint64_t kSyscallBytes = 2;
+    constexpr int kFlags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE;
     const uint64_t switches = page + OMX_TRIPWIRE_SWITCHES;
-    const std::array<std::array<uint64_t, 4>, 3> calls{{{SYS_mmap, page, kPage, PROT_READ | PROT_EXEC},
-                                                        {SYS_mmap, switches, kPage, PROT_READ | PROT_WRITE},
-                                                        {SYS_madvise, switches, kPage, MADV_WIPEONFORK}}};
-    uint64_t mask = 0;
-    if (!tracee::signal_mask(tid, mask) || !tracee::set_signal_mask(tid, kEverySignal)) return false;
-    bool is_mapped = false;
-    for (auto [nr, address, bytes, how] : calls) {
-        auto call = regs;
-        call.rip -= kSyscallBytes, call.orig_rax = ~uint64_t{0};
-        call.rax = nr, call.rdi = address, call.rsi = bytes, call.rdx = how;
-        call.r10 = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, call.r8 = ~uint64_t{0}, call.r9 = 0;
-        if (!injector.make_call(tid, call)) return std::nullopt;
-        is_mapped = tracee::registers(tid, call) && static_cast<int64_t>(call.rax) >= 0;
-        if (!is_mapped) break;
-    }
-    tracee::set_registers(tid, regs);
-    tracee::set_signal_mask(tid, mask);
-    return is_mapped;
+    BorrowedThread thread(injector, tid, regs.rip - abi::kSyscallBytes);
+    const bool is_mapped = thread.call(SYS_mmap, page, kPage, PROT_READ | PROT_EXEC, kFlags, -1) >= 0 &&
+                           thread.call(SYS_mmap, switches, kPage, PROT_READ | PROT_WRITE, kFlags, -1) >= 0 &&
+                           thread.call(SYS_madvise, switches, kPage, MADV_WIPEONFORK) >= 0;
+    return thread.is_gone() ? std::nullopt : std::optional(is_mapped);
 }
 
 }  // namespace

@@ -6,34 +6,33 @@
 
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
-#include "remote/process/records/guest_process_memory.h"
-#include "supervisor/process/tracing/injected_calls.h"
+#include "supervisor/process/tracing/borrowed_thread.h"
+#include "supervisor/process/tracing/deputy_injector.h"
 #include "supervisor/programs/policy/landlock.h"
 
 namespace omx {
 namespace {
 
 // The process makes the ruleset, and the supervisor fills it through a copy of the descriptor.
-Status fill_and_enforce(InjectedCalls& calls, HomePid pid, int ruleset, const Confinement& wanted,
+Status fill_and_enforce(CallInjector& calls, HomePid pid, int ruleset, const Confinement& wanted,
                         HandledAccess handled) {
     UniqueFd process(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
     auto copy = get_descriptor(process.get(), pid, ruleset);
     if (!copy) return fail_errno("pidfd_getfd");
     OMX_TRY(grant_all_but(copy.get(), pid, wanted, handled));
-    OMX_TRY(calls.make("landlock_restrict_self", SYS_landlock_restrict_self, ruleset));
-    return {};
+    calls.require("landlock_restrict_self", SYS_landlock_restrict_self, ruleset);
+    return calls.status();
 }
 
-Status restrict_process(InjectedCalls& calls, HomePid pid, const Confinement& wanted, HandledAccess handled) {
-    OMX_TRY(calls.make("prctl", SYS_prctl, PR_SET_NO_NEW_PRIVS, 1));
-    if (!handled.files) return {};
-    ProcessMemory memory{HomeTid(pid.value)};
-    auto at = calls.stack() - sizeof handled;
-    if (!write_object(memory, at, handled)) return fail("its stack can't be written");
-    auto ruleset = calls.make("landlock_create_ruleset", SYS_landlock_create_ruleset, at, sizeof handled);
-    if (!ruleset) return std::unexpected(ruleset.error());
-    auto done = fill_and_enforce(calls, pid, *ruleset, wanted, handled);
-    OMX_TRY(calls.make("close", SYS_close, *ruleset));
+Status restrict_process(BorrowedThread& calls, HomePid pid, const Confinement& wanted, HandledAccess handled) {
+    calls.require("prctl", SYS_prctl, PR_SET_NO_NEW_PRIVS, 1);
+    if (!handled.files) return calls.status();
+    calls.use_scratch_below_stack(sizeof handled);
+    auto ruleset =
+        calls.require("landlock_create_ruleset", SYS_landlock_create_ruleset, calls.put(handled), sizeof handled);
+    OMX_TRY(calls.status());
+    auto done = fill_and_enforce(calls, pid, static_cast<int>(ruleset), wanted, handled);
+    calls.call(SYS_close, ruleset);
     return done;
 }
 
@@ -52,19 +51,18 @@ bool may_have_confined_itself(HomePid pid, const Steering& steering) {
 }
 
 Result<bool> confine(DeputyInjector& injector, HomePid pid, const Confinement& wanted) {
-    constexpr uint64_t k64BitCode = 0x33;
     HomeTid tid(pid.value);
     auto handled = access_handled_for(wanted);
     if (!handled) return std::unexpected(handled.error());
     user_regs_struct regs{};
     if (!tracee::registers(tid, regs)) return false;
-    auto instruction = regs.cs == k64BitCode ? tracee::syscall_instruction_in(tid) : std::nullopt;
+    auto instruction = is_64_bit(regs) ? tracee::syscall_instruction_in(tid) : std::nullopt;
     if (!instruction || TaskStatus(pid).has_filter_of_its_own())
         return fail("it is a 32-bit program, or filters its calls");
-    InjectedCalls calls(injector, tid, *instruction);
+    BorrowedThread calls(injector, tid, *instruction);
     auto done = restrict_process(calls, pid, wanted, *handled);
-    if (!done && calls.is_alive()) return std::unexpected(done.error());
-    return calls.is_alive();
+    if (!done && !calls.is_gone()) return std::unexpected(done.error());
+    return !calls.is_gone();
 }
 
 bool is_denied(const Steering& steering, uint32_t nr, const CallArgs& args) {

@@ -8,9 +8,9 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
-#include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/os/output.h"
-#include "supervisor/process/tracing/injected_calls.h"
+#include "supervisor/process/tracing/borrowed_thread.h"
+#include "supervisor/process/tracing/deputy_injector.h"
 
 namespace omx {
 namespace {
@@ -33,26 +33,24 @@ bool has_proc_self(HomePid pid) {
            errno == kServed;
 }
 
-Result<int> make_memory_file(InjectedCalls& calls, HomeTid tid, std::string_view content) {
+Result<int> make_memory_file(BorrowedThread& calls, std::string_view content) {
     // The path stays in the list of libraries, where a debugger would take a low number for a descriptor of its own.
     constexpr uint64_t kLowestNumber = 200;
     constexpr std::array<char, 16> kName{"omxsup-wide"};
-    ProcessMemory memory(tid);
-    auto name = calls.stack() - sizeof kName;
-    if (!write_object(memory, name, kName)) return fail("its stack can't be written");
-    auto made = calls.make("memfd_create", SYS_memfd_create, name, MFD_CLOEXEC);
-    if (!made) return made;
-    UniqueFd ours(open(fmt::format("/proc/{}/fd/{}", tid.value, *made).c_str(), O_WRONLY | O_CLOEXEC));
+    calls.use_scratch_below_stack(sizeof kName);
+    auto made = calls.require("memfd_create", SYS_memfd_create, calls.put(kName), MFD_CLOEXEC);
+    OMX_TRY(calls.status());
+    UniqueFd ours(open(fmt::format("/proc/{}/fd/{}", calls.tid().value, made).c_str(), O_WRONLY | O_CLOEXEC));
     auto written = write_text(ours.get(), content, "can't fill a memfd");
-    auto moved = written ? calls.make("fcntl", SYS_fcntl, *made, F_DUPFD_CLOEXEC, kLowestNumber)
-                         : std::unexpected(written.error());
-    OMX_TRY(calls.make("close", SYS_close, *made));
-    return moved;
+    auto moved = written ? calls.require("fcntl", SYS_fcntl, made, F_DUPFD_CLOEXEC, kLowestNumber) : -1;
+    calls.call(SYS_close, made);
+    OMX_TRY(written);
+    return static_cast<int>(moved);
 }
 
 }  // namespace
 
-Result<int> ExecAdditions::inject(const std::function<Result<int>(InjectedCalls&)>& make) {
+Result<int> ExecAdditions::inject(const std::function<Result<int>(BorrowedThread&)>& make) {
     using enum JobPolicy::AfterExec;
     HomeTid tid(pid_.value);
     // A filter may kill it for a call that its program would never make.
@@ -60,24 +58,25 @@ Result<int> ExecAdditions::inject(const std::function<Result<int>(InjectedCalls&
     if (stop_ == at_event) stop_ = injector_.reach_call_stop(tid) ? at_call_end : gone;
     auto instruction = stop_ == gone ? std::nullopt : tracee::syscall_instruction_in(tid);
     if (!instruction) return fail("it can make no call");
-    InjectedCalls calls(injector_, tid, *instruction);
+    BorrowedThread calls(injector_, tid, *instruction);
     auto result = make(calls);
-    if (!calls.is_alive()) stop_ = gone;
+    if (calls.is_gone()) stop_ = gone;
+    OMX_TRY(calls.status());
     return result;
 }
 
 bool ExecAdditions::map_code_page(uint64_t address) {
     constexpr uint64_t kFlags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE;
-    auto map = [=](InjectedCalls& calls) {
-        return calls.make("mmap", SYS_mmap, address, kPage, PROT_READ | PROT_EXEC, kFlags);
+    auto map = [=](BorrowedThread& calls) {
+        calls.require("mmap", SYS_mmap, address, kPage, PROT_READ | PROT_EXEC, kFlags);
+        return 0;
     };
     return inject(map).has_value();
 }
 
 std::optional<ExecAdditions::File> ExecAdditions::give_file(std::string_view content) {
     if (stop_ == JobPolicy::AfterExec::gone || !has_proc_self(pid_)) return std::nullopt;
-    auto descriptor =
-        inject([&](InjectedCalls& calls) { return make_memory_file(calls, HomeTid(pid_.value), content); });
+    auto descriptor = inject([&](BorrowedThread& calls) { return make_memory_file(calls, content); });
     if (!descriptor) return std::nullopt;
     // With the dot, a later dlopen of the same number does not match this path.
     return File{*descriptor, fmt::format("/proc/self/fd/./{}", *descriptor)};

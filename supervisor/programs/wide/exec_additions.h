@@ -5,7 +5,7 @@
 
 namespace omx {
 
-class InjectedCalls;
+class BorrowedThread;
 
 class ExecAdditions {
 public:
@@ -24,7 +24,7 @@ public:
     [[nodiscard]] JobPolicy::AfterExec stop() const { return stop_; }
 
 private:
-    Result<int> inject(const std::function<Result<int>(InjectedCalls&)>&);
+    Result<int> inject(const std::function<Result<int>(BorrowedThread&)>&);
 
     DeputyInjector& injector_;
     HomePid pid_;

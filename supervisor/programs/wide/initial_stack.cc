@@ -103,7 +103,7 @@ std::optional<uint64_t> InitialStack::write(GuestMemory& memory) const {
 
 std::optional<InitialStack> changeable_stack_of(HomeTid tid, GuestMemory& memory) {
     user_regs_struct regs{};
-    if (!tracee::registers(tid, regs) || regs.cs != tracee::kCodeSegment64) return std::nullopt;
+    if (!tracee::registers(tid, regs) || !is_64_bit(regs)) return std::nullopt;
     auto stack = InitialStack::read(memory, regs.rsp);
     if (stack && stack->auxiliary(AT_SECURE)) stack.reset();
     return stack;

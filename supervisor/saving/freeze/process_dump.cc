@@ -12,18 +12,15 @@
 
 #include "loader/image/cpu_timers.h"
 #include "loader/image/image_check.h"
-#include "loader/image/protection_keys.h"
+#include "loader/image/region_calls.h"
 #include "loader/image/thread_state.h"
 #include "loader/os/cpu_usage.h"
-#include "loader/os/scheduling.h"
 #include "loader/os/task_status.h"
-#include "loader/tracing/call_injector.h"
+#include "loader/tracing/thread_steps.h"
 #include "loader/vdso/our_vdso.h"
-#include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/forwarding/signals/home_threads.h"
-#include "supervisor/process/blocked_calls/wait_frame.h"
-#include "supervisor/process/parasite/barriers.h"
-#include "supervisor/process/records/unfinished_writes.h"
+#include "supervisor/migration/to_node/thread_dump.h"
+#include "supervisor/process/tracing/borrowed_thread.h"
 #include "supervisor/process/tracing/deputy_injector.h"
 #include "supervisor/process/tracing/seizing.h"
 #include "supervisor/process/tripwires/tripwires.h"
@@ -38,52 +35,22 @@ CpuTimeUsed plus_usage(CpuTimeUsed used, const rusage& own, const rusage& childr
     return used;
 }
 
-// The thread as it would go on elsewhere. Its registers do not change.
-Result<ThreadState> read_for_restore(DeputyThread& t, std::chrono::steady_clock::time_point now) {
-    TraceeMemory memory(t.tid);
-    auto state = read_thread(t.tid);
-    if (state.regs.cs != tracee::kCodeSegment64) return fail("it runs 32-bit code");
-    if (tracee::intercepts_own_calls(t.tid)) return fail("it intercepts its own system calls (syscall user dispatch)");
-    auto transfer = woken_from_write(t.process->pid, state.regs, memory);
-    if (transfer && can_begin_anew(*transfer)) state.regs = begun_anew(*transfer);
-    leave_wait_frame(state.regs, memory);
-    auto left = left_of_sleep(t.sleeps_here, state.regs, now);
-    auto interrupted = put_in_front_of_call(state, memory, [&] { return slept(t); });
-    if (!interrupted) return std::unexpected(interrupted.error());
-    if (state.sleep_ns && left) state.sleep_ns = static_cast<uint64_t>(left->count());
-    // After this stop the scheduler no longer tells when the sleep began.
-    if (state.sleep_ns)
-        t.sleeps_here = {state.regs.rsp, state.regs.rip + 2, state.regs.rax,
-                         now + std::chrono::nanoseconds(state.sleep_ns)};
-    if (*interrupted && !state.sleep_ns) state.interrupted = as_if_begun_anew(*interrupted);
-    abort_restartable_sequence(state, memory);
-    auto scheduling = scheduling_of(t.tid);
-    if (!scheduling) return std::unexpected(scheduling.error());
-    state.scheduling = std::move(*scheduling);
-    return state;
-}
-
 // Its only region is the place of our vDSO, in which half-done writes go on.
 Result<Image> read_threads(DeputyProcess& p, const Vdsos& vdsos, const ThreadStops& stops) {
-    std::vector<HomeTid> tids{HomeTid(p.pid.value)};
-    for (const auto& [tid, t] : p.threads)
-        if (tid != tids.front()) tids.push_back(tid);
     Image image{.pid = p.pid};
     auto directory = ProcDir::open(p.pid);
     if (!directory) return std::unexpected(directory.error());
     OMX_TRY(capture_facts(*directory, image));
     uint64_t ours = vdsos.ours.start ? vdsos.ours.start : vdsos.machines.start - our_vdso_bytes();
     image.regions.push_back({ours, ours + our_vdso_bytes(), PROT_READ | PROT_EXEC, RegionKind::vdso});
-    disarm_tripwires(p, tids.front());
-    UnfinishedWrites::rewind(p);
-    OMX_TRY(step_out_of_vdsos(tids, vdsos));
     UnfinishedWrites writes;
-    OMX_TRY(writes.write_frames(p));
+    const auto tids = OMX_VALUE(prepare_threads_for_dump(p, vdsos, writes));
     for (auto tid : tids) {
         auto& t = *p.threads.at(tid);
-        auto state = read_for_restore(t, std::chrono::steady_clock::now());
-        if (!state) return std::unexpected(state.error());
-        image.threads.push_back(std::move(*state));
+        if (tracee::intercepts_own_calls(tid))
+            return fail("it intercepts its own system calls (syscall user dispatch)");
+        auto state = OMX_VALUE(dump_thread(t, std::chrono::steady_clock::now(), DumpPurpose::save));
+        image.threads.push_back(std::move(state));
         if (t.call.state() != DeputyCall::State::resting || WSTOPSIG(stops.at(tid)) != SIGTRAP || t.stands) continue;
         // The injected calls would hide for how long it has waited.
         t.call.run_at_home(), wait_on_at_home(t), t.call.rest();
@@ -136,13 +103,7 @@ void ask_about_process(CallInjector& lead, Image& image, SavedProcess& saved) {
         lead.require("asking for a signal's action", SYS_rt_sigaction, signal, 0, lead.scratch(), sizeof(uint64_t));
         image.actions.at(signal - 1) = lead.get<SignalAction>();
     }
-    image.mm.brk = std::max(image.mm.start_brk, static_cast<uint64_t>(lead.call(SYS_brk, 0)));
-    auto barriers = asking_for_barriers();
-    for (auto& each : barriers) each.result = lead.call(SYS_membarrier, each.args[0]);
-    image.barriers = barriers_told(barriers.data());
-    std::vector<int64_t> keys;
-    for (auto [nr, args] : asking_for_keys()) keys.push_back(lead.call(nr, args[0], args[1], args[2], args[3]));
-    image.keys = keys_told(keys);
+    note_memory_answers(image, lead.call_all(asking_about_memory()));
     saved.is_subreaper = lead.call(SYS_prctl, PR_GET_CHILD_SUBREAPER, lead.scratch()) == 0 && lead.get<int>();
     saved.huge_page_flags = static_cast<uint32_t>(std::max<int64_t>(0, lead.call(SYS_prctl, PR_GET_THP_DISABLE)));
     if (lead.call(SYS_arch_prctl, kGetPermittedRegisters, lead.scratch()) == 0)
@@ -174,12 +135,8 @@ Ranges ask_for_holes(CallInjector& lead) {
 
 void ask_about_thread(CallInjector& thread, ThreadState& state, SavedThread& saved) {
     constexpr int kPriorityOfThread = 1;
-    thread.require("asking for its alternate stack", SYS_sigaltstack, 0, thread.scratch());
-    auto stack = thread.get<stack_t>();
-    state.altstack_sp = reinterpret_cast<uint64_t>(stack.ss_sp), state.altstack_size = stack.ss_size;
-    state.altstack_flags = stack.ss_flags & ~SS_ONSTACK;
-    thread.require("this kernel lacks CONFIG_CHECKPOINT_RESTORE", SYS_prctl, PR_GET_TID_ADDRESS, thread.scratch());
-    state.clear_child_tid = thread.get<uint64_t>();
+    thread.call_all(asking_about_thread(thread.scratch()));
+    note_answers(state, thread.get<ThreadAnswers>());
     thread.call(SYS_prctl, PR_GET_NAME, thread.scratch());
     saved.name = thread.get<decltype(saved.name)>();
     thread.call(SYS_prctl, PR_GET_PDEATHSIG, thread.scratch());
@@ -191,36 +148,29 @@ void ask_about_thread(CallInjector& thread, ThreadState& state, SavedThread& sav
     saved.cpu = plus_usage(saved.cpu, thread.get<rusage>());
 }
 
-// The threads run the injected calls with all signals blocked, and get their own state back.
-Status ask_threads(CallInjector lead, DeputyInjector& injector, ThreadStops& stops, Image& image, SavedProcess& saved,
-                   Ranges& holes) {
-    std::vector<ThreadState> before;
-    for (const auto& thread : image.threads) {
-        TraceeMemory memory(thread.tid);
-        abort_restartable_sequence(before.emplace_back(read_thread(thread.tid)), memory);
-        tracee::set_signal_mask(thread.tid, ~uint64_t{0});
-    }
+Status ask_threads(DeputyInjector& injector, uint64_t instruction, ThreadStops& stops, Image& image,
+                   SavedProcess& saved, Ranges& holes) {
+    std::deque<BorrowedThread> threads;
+    for (const auto& thread : image.threads) threads.emplace_back(injector, thread.tid, instruction);
+    auto& lead = threads.front();
     auto locked_kib = TaskStatus(lead.tid()).number("VmLck");
     auto page =
         lead.require("mapping a page", SYS_mmap, 0, kPage, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1);
     Status asked = lead.status();
     if (asked) {
-        lead.use_scratch(static_cast<uint64_t>(page));
+        for (auto& thread : threads) thread.use_scratch(static_cast<uint64_t>(page));
         if (TaskStatus(lead.tid()).number("VmLck") != locked_kib) image.locks_future = MCL_FUTURE;
         for (size_t i = 0; i < image.threads.size() && asked; i++) {
-            auto thread = lead.for_thread(image.threads[i].tid);
-            ask_about_thread(thread, image.threads[i], saved.threads[i]);
-            asked = thread.status();
+            ask_about_thread(threads[i], image.threads[i], saved.threads[i]);
+            asked = threads[i].status();
         }
         if (asked) ask_about_process(lead, image, saved), holes = ask_for_holes(lead), asked = lead.status();
         lead.call(SYS_munmap, page, kPage);
     }
-    for (const auto& thread : before) {
-        auto stop = injector.stop_where_calls_restart(thread.tid);
-        if (!stop) return fail("it has ended");
-        stops[thread.tid] = *stop;
-        tracee::set_registers(thread.tid, thread.regs);
-        tracee::set_signal_mask(thread.tid, thread.blocked);
+    for (auto& thread : threads) {
+        auto stop = thread.stop_where_calls_restart();
+        if (!stop) return thread.status();
+        stops[thread.tid()] = *stop;
     }
     return asked;
 }
@@ -231,7 +181,7 @@ std::optional<int64_t> inject_prctl(DeputyProcess& p, DeputyInjector& injector, 
                                     uint64_t value) {
     auto instruction = tracee::syscall_instruction_in(HomeTid(p.pid.value));
     if (!instruction && p.vdsos && p.vdsos->machines.start)
-        instruction = p.vdsos->machines.start + tracee::syscall_offset_in_vdso().value_or(0);
+        instruction = tracee::syscall_instruction_at(p.vdsos->machines.start);
     for (const auto& [tid, t] : p.threads) {
         user_regs_struct regs{};
         bool is_behind_call = tracee::registers(tid, regs) && static_cast<int64_t>(regs.orig_rax) >= 0 &&
@@ -262,9 +212,8 @@ Result<ProcessDump> dump_process(DeputyProcess& p, DeputyInjector& injector, Thr
     saved.is_stopped = WSTOPSIG(stops.at(lead)) != SIGTRAP;
     for (const auto& thread : image->threads) saved.threads.push_back({.cpu = remote_cpu.of_thread(thread.tid)});
     auto ids = p.ids;
-    CallInjector calls(lead, *instruction, std::bind_front(&DeputyInjector::make_call, &injector));
     Ranges holes;
-    OMX_TRY(ask_threads(calls, injector, stops, *image, saved, holes));
+    OMX_TRY(ask_threads(injector, *instruction, stops, *image, saved, holes));
     // Under Yama only a process's ancestors could read it. In a restored job the saver owns the user namespace.
     if (ptrace_scope() != 0 && !ids.is_nested())
         injector.call_in_place(lead, *instruction, SYS_prctl, {PR_SET_PTRACER, static_cast<uint64_t>(terms.saver)},

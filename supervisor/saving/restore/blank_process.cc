@@ -27,26 +27,26 @@ bool is_fault(int status) {
     return tracee::event_of(status) == 0 && WSTOPSIG(status) != SIGSTOP && WSTOPSIG(status) != tracee::kSyscallStop;
 }
 
+class BlankRunner : public CallRunner {
+public:
+    bool reach_call_stop(HomeTid tid) override {
+        for (int status = 0; tracee::resume_to_syscall_stop(tid) && (status = next_stop_of(tid)) && !is_fault(status);)
+            if (WSTOPSIG(status) == tracee::kSyscallStop) return true;
+        return false;
+    }
+    std::optional<int> stop_where_calls_restart(HomeTid tid) override {
+        for (int status = 0;
+             tracee::interrupt(tid) && tracee::resume(tid) && (status = next_stop_of(tid)) && !is_fault(status);)
+            if (tracee::event_of(status) == PTRACE_EVENT_STOP) return status;
+        return std::nullopt;
+    }
+};
+
 }  // namespace
 
-bool run_to_call_stop(HomeTid tid) {
-    for (int status = 0; tracee::resume_to_syscall_stop(tid) && (status = next_stop_of(tid)) && !is_fault(status);)
-        if (WSTOPSIG(status) == tracee::kSyscallStop) return true;
-    return false;
-}
-
-bool run_to_signal_check(HomeTid tid) {
-    for (int status = 0;
-         tracee::interrupt(tid) && tracee::resume(tid) && (status = next_stop_of(tid)) && !is_fault(status);)
-        if (tracee::event_of(status) == PTRACE_EVENT_STOP) return true;
-    return false;
-}
-
-CallInjector injector_at_vdso(HomeTid tid, uint64_t vdso) {
-    auto make_call = [](HomeTid in, const user_regs_struct& regs) {
-        return tracee::set_registers(in, regs) && run_to_call_stop(in) && run_to_call_stop(in);
-    };
-    return {tid, vdso + tracee::syscall_offset_in_vdso().value_or(0), make_call};
+CallRunner& blank_runner() {
+    static BlankRunner runner;
+    return runner;
 }
 
 Status choose_next_id(pid_t id) {
@@ -58,13 +58,13 @@ Status choose_next_id(pid_t id) {
 Result<BlankProcess> BlankProcess::of_stub(HomePid pid) {
     HomeTid tid(pid.value);
     user_regs_struct regs{};
-    if (tracee::event_of(next_stop_of(tid)) != PTRACE_EVENT_EXEC || !run_to_call_stop(tid) ||
+    if (tracee::event_of(next_stop_of(tid)) != PTRACE_EVENT_EXEC || !blank_runner().reach_call_stop(tid) ||
         !tracee::registers(tid, regs))
         return fail("omxsup's stub cannot be executed from a memfd");
     auto instruction = tracee::syscall_instruction_in(tid);
     if (!instruction) return fail("this kernel has no vDSO");
     uint64_t vdso = *instruction - tracee::syscall_offset_in_vdso().value_or(0);
-    BlankProcess stub{injector_at_vdso(tid, vdso), vdso};
+    BlankProcess stub{CallInjector(blank_runner(), tid, *instruction), vdso};
     stub.calls.use_scratch(regs.rsp / kPage * kPage - kPage);
     return stub;
 }
@@ -88,14 +88,10 @@ void BlankProcess::end(int wait_status) {
         if (leaves_core(signal)) calls.call(SYS_prctl, PR_SET_DUMPABLE, 0);
         tracee::set_signal_mask(tid, ~bit(std::min(signal, 64)));
     }
-    user_regs_struct regs{};
-    tracee::registers(tid, regs);
-    regs.rip = vdso + tracee::syscall_offset_in_vdso().value_or(0), regs.orig_rax = ~uint64_t{0};
-    regs.rax = SYS_exit_group, regs.rdi = WEXITSTATUS(static_cast<uint64_t>(wait_status));
-    tracee::set_registers(tid, regs);
     // SIGKILL would take it out of its stop, and then it could not be detached.
-    if (signal == SIGKILL) regs.rax = SYS_kill, regs.rdi = static_cast<uint64_t>(tid.value), regs.rsi = SIGKILL;
-    signal == SIGKILL ? void(tracee::set_registers(tid, regs)) : void(kill(tid.value, signal));
+    calls.prepare(signal == SIGKILL ? SystemCall{SYS_kill, {static_cast<uint64_t>(tid.value), SIGKILL}}
+                                    : SystemCall{SYS_exit_group, {WEXITSTATUS(static_cast<uint64_t>(wait_status))}});
+    if (signal != SIGKILL) kill(tid.value, signal);
     tracee::detach(tid);
 }
 

@@ -22,12 +22,9 @@ struct BlankProcess {
     void end(int wait_status);
 };
 
-CallInjector injector_at_vdso(HomeTid, uint64_t vdso);
+// It passes over the stops for a new task and for SIGSTOP.
+CallRunner& blank_runner();
 // The next process or thread of this pid namespace gets that id, if it is free.
 Status choose_next_id(pid_t);
-// False if the thread has ended.
-bool run_to_call_stop(HomeTid);
-// To a stop at which the kernel looks at signals, and restarts an interrupted call.
-bool run_to_signal_check(HomeTid);
 
 }  // namespace omx

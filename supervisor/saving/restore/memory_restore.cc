@@ -1,18 +1,18 @@
 #include "supervisor/saving/restore/memory_restore.h"
 
 #include <fcntl.h>
-#include <linux/prctl.h>
 #include <sys/mman.h>
 #include <sys/personality.h>
 #include <sys/syscall.h>
-#include <sys/uio.h>
 
 #include <algorithm>
 
 #include "loader/image/image_check.h"
+#include "loader/image/region_calls.h"
 #include "loader/os/address_ranges.h"
 #include "loader/restore/restore.h"
 #include "loader/tracing/tracee.h"
+#include "remote/process/records/guest_process_memory.h"
 #include "supervisor/saving/file/file_digests.h"
 
 namespace omx {
@@ -93,15 +93,14 @@ Status run_plan(BlankProcess& process, const Plan& plan) {
     regs.rip = header.entry, regs.rsp = header.stack_top, regs.rdi = header.address, regs.rsi = process.vdso;
     tracee::set_registers(tid, regs);
     for (regs.orig_rax = 0; regs.orig_rax != kStubReady;)
-        if (!run_to_call_stop(tid) || !run_to_call_stop(tid) || !tracee::registers(tid, regs))
-            return fail("it has died");
+        if (!blank_runner().run_call(tid, 0) || !tracee::registers(tid, regs)) return fail("it has died");
     if (regs.rdi)
         return fail_errno(regs.rsi < plan.operations.size() ? plan.operations[regs.rsi].text() : "its plan",
                           -static_cast<int>(regs.rdi));
-    // The landing pages are not needed, since the tracer sets the registers. They serve as scratch memory.
-    auto [landing, runner] = plan.way_in;
+    // The landing page serves as scratch memory.
+    const auto landing = plan.landing, runner = plan.runner;
     process.vdso = plan.vdsos.machines.start, process.scratch = landing;
-    calls = injector_at_vdso(tid, process.vdso);
+    calls = CallInjector(blank_runner(), tid, tracee::syscall_instruction_at(process.vdso));
     calls.use_scratch(landing.start);
     calls.require("unmapping its plan", SYS_munmap, runner.start, runner.end - runner.start);
     calls.require("preparing a page", SYS_mprotect, landing.start, landing.end - landing.start, PROT_READ | PROT_WRITE);
@@ -109,15 +108,10 @@ Status run_plan(BlankProcess& process, const Plan& plan) {
 }
 
 Status load_pages(HomeTid tid, const PageRuns& runs, SaveReader& reader, TransferMeter& meter) {
-    UniqueFd memory(open(fmt::format("/proc/{}/mem", tid.value).c_str(), O_WRONLY | O_CLOEXEC));
+    ProcessMemory memory(tid);
     return reader.read_pages(runs, meter, [&](uint64_t at, View pages) {
-        // NOLINTNEXTLINE(cppcoreguidelines-pro-type-const-cast): the kernel only reads it.
-        iovec from{const_cast<std::byte*>(pages.data()), pages.size()}, to{reinterpret_cast<void*>(at), pages.size()};
-        if (process_vm_writev(tid.value, &from, 1, &to, 1, 0) == std::ssize(pages)) return Status();
-        // Where the process cannot write, a debugger can.
-        auto written = write_fully(memory.get(), pages, at);
-        return written ? written
-                       : fail(fmt::format("its memory at {:x} cannot be written: {}", at, written.error().what));
+        return memory.fill(GuestAddr(at), pages) ? Status()
+                                                 : fail_errno(fmt::format("its memory at {:x} cannot be written", at));
     });
 }
 
@@ -127,9 +121,8 @@ void name_program(BlankProcess& process, const SavedProcess& saved, const MmFiel
     UniqueFd program(open(saved.program.text().c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
     auto init = calls.call(SYS_pidfd_open, 1);
     auto copy = calls.call(SYS_pidfd_getfd, init, program.get());
-    prctl_mm_map map{
-        mm.start_code, mm.end_code, mm.start_data, mm.end_data, mm.start_brk, mm.brk, mm.start_stack,
-        mm.arg_start,  mm.arg_end,  mm.env_start,  mm.env_end,  nullptr,      0,      static_cast<uint32_t>(copy)};
+    auto map = layout_for_kernel(mm);
+    map.exe_fd = static_cast<uint32_t>(copy);
     if (copy >= 0) calls.call(SYS_prctl, PR_SET_MM, PR_SET_MM_MAP, calls.put(map), sizeof map);
     calls.require("closing descriptors", SYS_close_range, 0, UINT32_MAX);
 }

@@ -9,8 +9,10 @@
 
 #include <algorithm>
 
+#include "loader/image/region_calls.h"
 #include "loader/image/thread_state.h"
 #include "loader/os/scheduling.h"
+#include "loader/tracing/thread_steps.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/masks.h"
 #include "supervisor/process/blocked_calls/interrupted_calls.h"
@@ -54,49 +56,27 @@ void restore_scheduling(const ThreadState& state, const SavedThread& saved, cons
 }
 
 void restore_thread(CallInjector& thread, const Image& image, const ThreadState& state, const SavedThread& saved) {
-    stack_t stack{reinterpret_cast<void*>(state.altstack_sp), state.altstack_flags, state.altstack_size};
-    thread.require("setting an alternate stack", SYS_sigaltstack, thread.put(stack));
-    thread.call(SYS_set_tid_address, state.clear_child_tid);
-    if (state.robust_list)
-        thread.require("setting a robust list", SYS_set_robust_list, state.robust_list, state.robust_list_size);
-    if (state.rseq) thread.require("registering rseq", SYS_rseq, state.rseq, state.rseq_size, 0, state.rseq_signature);
+    thread.call_all(restoring_thread(state, thread.put(alternate_stack_of(state))));
     thread.call(SYS_prctl, PR_SET_NAME, thread.put(saved.name));
     thread.call(SYS_prctl, PR_SET_TIMERSLACK, saved.timer_slack_ns);
     thread.call(SYS_prctl, PR_SET_PDEATHSIG, saved.death_signal);
     if (saved.has_no_new_privileges) thread.call(SYS_prctl, PR_SET_NO_NEW_PRIVS, 1);
-    // Only a thread itself may send it a signal in another sender's name.
+    const auto pid = static_cast<uint64_t>(image.pid.value), own = static_cast<uint64_t>(state.tid.value);
     for (const auto& [tid, info] : image.pending) {
         if (bit(info.si_signo) & kNeverBlocked) continue;
-        if (tid == state.tid)
-            thread.require("queueing a signal", SYS_rt_tgsigqueueinfo, image.pid.value, tid.value, info.si_signo,
-                           thread.put(info));
-        if (tid == HomeTid() && state.tid.value == image.pid.value)
-            thread.require("queueing a signal", SYS_rt_sigqueueinfo, image.pid.value, info.si_signo, thread.put(info));
+        if (tid == state.tid) thread.call_all({queueing_for_thread(pid, own, info.si_signo, thread.put(info))});
+        if (tid == HomeTid() && own == pid)
+            thread.call_all({queueing_for_process(own, info.si_signo, thread.put(info))});
     }
 }
 
-// The thread begins the rest of its sleep and is interrupted, so that this kernel can go on with it.
-bool resume_sleep(CallInjector& thread, uint64_t instruction, ThreadState& state, std::vector<LeftAsleep>& asleep) {
-    using std::chrono::nanoseconds;
+void restore_sleep(CallInjector& thread, ThreadState& state, std::vector<LeftAsleep>& asleep) {
     constexpr uint64_t kSecond = 1'000'000'000;
-    auto time = thread.put(
-        timespec{static_cast<time_t>(state.sleep_ns / kSecond), static_cast<long>(state.sleep_ns % kSecond)});
-    auto until =
-        nanoseconds(std::chrono::steady_clock::now().time_since_epoch()).count() + static_cast<int64_t>(state.sleep_ns);
-    auto regs = state.regs;
-    auto number = regs.orig_rax;
-    regs.rip = instruction, regs.orig_rax = ~uint64_t{0}, regs.rax = SYS_futex, regs.r10 = time;
-    if (number != SYS_futex)
-        regs.rax = SYS_clock_nanosleep, regs.rdi = CLOCK_MONOTONIC, regs.rsi = 0, regs.rdx = time,
-        regs.r10 = state.sleep_rest;
-    if (!tracee::set_registers(state.tid, regs) || !run_to_call_stop(state.tid) || !run_to_signal_check(state.tid) ||
-        !tracee::registers(state.tid, regs))
-        return false;
-    state.regs.rax = regs.rax;
-    if (!begins_again(-static_cast<int64_t>(regs.rax))) return state.regs.orig_rax = ~uint64_t{0}, true;
-    if (number == SYS_futex) state.regs.orig_rax = SYS_restart_syscall;
-    asleep.push_back({state.tid, state.regs.rsp, state.regs.rip, number, static_cast<uint64_t>(until)});
-    return true;
+    const timespec left{static_cast<time_t>(state.sleep_ns / kSecond), static_cast<long>(state.sleep_ns % kSecond)};
+    const std::chrono::nanoseconds now = std::chrono::steady_clock::now().time_since_epoch();
+    const LeftAsleep sleep{state.tid, state.regs.rsp, state.regs.rip, state.regs.orig_rax,
+                           static_cast<uint64_t>(now.count()) + state.sleep_ns};
+    if (resume_sleep(thread, state, thread.put(left))) asleep.push_back(sleep);
 }
 
 // A hard limit that is lower here stays.
@@ -169,26 +149,24 @@ Status finish_process(BlankProcess& process, const SavedMachine& machine, const 
     if (saved.permitted_registers >> kTileData & 1)
         calls.require("asking for AMX", SYS_arch_prctl, kRequestRegisters, kTileData);
     restore_timers(calls, saved);
-    uint64_t instruction = process.vdso + tracee::syscall_offset_in_vdso().value_or(0);
     for (size_t i = 0; i < threads.size(); i++) {
         auto thread = calls.for_thread(threads[i].tid);
         __user_cap_header_struct version{_LINUX_CAPABILITY_VERSION_3, 0};
         restore_scheduling(threads[i], saved.threads[i], machine);
         thread.require("dropping capabilities", SYS_capset, thread.put(version), thread.put(capabilities, kSetsAt));
         restore_thread(thread, *process.image, threads[i], saved.threads[i]);
-        OMX_TRY(thread.status());
         put_back_in_interrupted_call(threads[i]);
-        if (threads[i].sleep_ns && !resume_sleep(thread, instruction, threads[i], parked.asleep))
-            return fail("it has died");
+        if (threads[i].sleep_ns) restore_sleep(thread, threads[i], parked.asleep);
+        OMX_TRY(thread.status());
     }
     calls.require("unmapping a page", SYS_munmap, process.scratch.start, process.scratch.end - process.scratch.start);
-    if (process.image->locks_future) calls.require("locking its memory", SYS_mlockall, process.image->locks_future);
+    calls.call_all(locking_future_memory(*process.image));
     restore_limits(saved);
     OMX_TRY(calls.status());
     for (const auto& state : threads) {
-        if (!run_to_signal_check(state.tid) || !write_thread(state.tid, state))
+        if (!blank_runner().stop_where_calls_restart(state.tid) || !write_thread(state.tid, state))
             return fail("its registers cannot be set");
-        park(std::span(&parked.threads.emplace_back(state.tid, instruction), 1));
+        park(std::span(&parked.threads.emplace_back(state.tid, tracee::syscall_instruction_at(process.vdso)), 1));
         tracee::detach(state.tid);
     }
     return {};
