@@ -52,9 +52,8 @@ Result<MappedFiles::Use> MappedFiles::use_copy_of(const MapsEntry& e) {
     UniqueFd reader(::open(fmt::format("/proc/self/fd/{}", copy.get()).c_str(), O_RDONLY | O_CLOEXEC));
     if (!reader) return fail_errno(e.path);
     copy.reset();
-    auto key = registrar_(std::move(reader), e.path);
-    if (!key) return std::unexpected(key.error());
-    keys_.push_back(*key);
+    auto key = OMX_VALUE(registrar_(std::move(reader), e.path));
+    keys_.push_back(key);
     return Use{static_cast<int32_t>(keys_.size() - 1)};
 }
 
@@ -74,9 +73,8 @@ Result<MappedFiles::Use> MappedFiles::use(const MapsEntry& e) {
         known.fd.reset(::fcntl(fd.get(), F_DUPFD_CLOEXEC, 0));      // the registrar keeps the other; ours compares pages
         if (!known.fd) return fail_errno(e.path);
     }
-    auto key = registrar_(std::move(fd), e.path);
-    if (!key) return std::unexpected(key.error());
-    keys_.push_back(*key);
+    auto key = OMX_VALUE(registrar_(std::move(fd), e.path));
+    keys_.push_back(key);
     known.use = {static_cast<int32_t>(keys_.size() - 1), known.fd.get()};
     return known.use;
 }

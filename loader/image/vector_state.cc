@@ -106,9 +106,7 @@ Status convert_vector_states(Image& image, const XsaveLayout& from, const XsaveL
     for (auto& thread : image.threads) {
         if (thread.xstate.empty()) continue;
         auto wanted = always | (components_in_use(thread.xstate) & ~dispensable);
-        auto converted = to.only(wanted).convert(thread.xstate, from, dispensable);
-        if (!converted) return std::unexpected(converted.error());
-        thread.xstate = std::move(*converted);
+        thread.xstate = OMX_VALUE(to.only(wanted).convert(thread.xstate, from, dispensable));
     }
     return {};
 }

@@ -88,11 +88,10 @@ Result<Image> image_for_next_node(DeputyProcess& p, RelayedState& state) {
         auto& memory = image.files[static_cast<size_t>(region.file)];
         memory.bytes = std::max(memory.bytes, region.file_offset + (region.end - region.start));
     }
-    auto process = ProcDir::open(p.pid);
-    if (!process) return std::unexpected(process.error());
+    auto process = OMX_VALUE(ProcDir::open(p.pid));
     auto name = std::exchange(image.name, {});
     auto brk = image.mm.brk;
-    OMX_TRY(capture_facts(*process, image));
+    OMX_TRY(capture_facts(process, image));
     image.name = std::move(name), image.mm.brk = std::max(image.mm.start_brk, brk);
     read_actions(*p.threads.at(p.homecoming->lead), image);
     state.signals = std::exchange(image.pending, {});
@@ -101,11 +100,10 @@ Result<Image> image_for_next_node(DeputyProcess& p, RelayedState& state) {
         auto scheduling = scheduling_of(s.tid);
         if (!scheduling || !p.threads.contains(s.tid)) return fail("it has ended");
         s.scheduling = std::move(*scheduling);
-        auto interrupted = settle_call(*p.threads.at(s.tid), s, memory);
-        if (!interrupted) return std::unexpected(interrupted.error());
+        auto interrupted = OMX_VALUE(settle_call(*p.threads.at(s.tid), s, memory));
         // A thread that restarts a call tells its mask with that.
-        s.more_signals &= !*interrupted && !s.sleep_ns;
-        state.threads.push_back({s.tid, s.blocked, *interrupted, s.more_signals});
+        s.more_signals &= !interrupted && !s.sleep_ns;
+        state.threads.push_back({s.tid, s.blocked, interrupted, s.more_signals});
     }
     return image;
 }

@@ -32,9 +32,8 @@ void plan_return(DeputyProcess& p, int number, UndoLog::Original original) {
     auto file = std::make_shared<UniqueFd>(std::move(original.file));
     p.homecoming->work.emplace_back([&p, file] { return send_to_inbox(p, std::array{file->get()}); });
     p.homecoming->work.emplace_back([&p, number, closes = original.closes_on_exec]() -> Result<Errand> {
-        auto received = read_inbox(p, 1);
-        if (!received) return std::unexpected(received.error());
-        auto from = as_argument(received->front()), to = as_argument(number);
+        auto received = OMX_VALUE(read_inbox(p, 1));
+        auto from = as_argument(received.front()), to = as_argument(number);
         if (from == to) return Errand{op(SYS_fcntl, {to, F_SETFD, closes ? FD_CLOEXEC : 0U})};
         return Errand{op(SYS_dup3, {from, to, closes ? O_CLOEXEC : 0U}), op(SYS_close, {from})};
     });

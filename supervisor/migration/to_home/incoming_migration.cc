@@ -201,24 +201,18 @@ Status IncomingMigration::plan_mapping(Process& p) {
     auto& h = *p.homecoming;
     auto& regions = h.image->regions;
     OMX_TRY(leave_room_for_deputy(regions));
-    auto dir = ProcDir::open(HomePid(h.lead.value));
-    if (!dir) return std::unexpected(dir.error());
-    auto memory = dir->open_file("mem", O_RDWR);
-    if (!memory) return std::unexpected(memory.error());
-    h.memory = std::move(*memory);
-    auto text = dir->read_text("maps");
-    if (!text) return std::unexpected(text.error());
-    auto maps = parse_maps(*text);
-    if (!maps) return std::unexpected(maps.error());
-    auto staged = plan_rooms(p, *maps);
-    if (!staged) return std::unexpected(staged.error());
-    OMX_TRY(plan_vdso(p, *maps));
+    auto dir = OMX_VALUE(ProcDir::open(HomePid(h.lead.value)));
+    h.memory = OMX_VALUE(dir.open_file("mem", O_RDWR));
+    auto text = OMX_VALUE(dir.read_text("maps"));
+    auto maps = OMX_VALUE(parse_maps(text));
+    auto staged = OMX_VALUE(plan_rooms(p, maps));
+    OMX_TRY(plan_vdso(p, maps));
     AddressGaps there;
     for (auto& piece : h.in_place) there.take(piece.start, piece.end);
-    for (auto& region : staged->regions) there.take(region.start, region.end);
-    Ops plain = slot_ops(staged->calls), stack;
-    auto here = std::ranges::find(*maps, "[stack]", &MapsEntry::path);
-    if (here == maps->end()) return fail("it has no stack");
+    for (auto& region : staged.regions) there.take(region.start, region.end);
+    Ops plain = slot_ops(staged.calls), stack;
+    auto here = std::ranges::find(maps, "[stack]", &MapsEntry::path);
+    if (here == maps.end()) return fail("it has no stack");
     for (auto& g : regions) {
         bool in_stack = g.kind == RegionKind::anonymous && g.start < here->end && here->start < g.end;
         if (g.kind == RegionKind::stack || in_stack) OMX_TRY(plan_stack(*here, g, stack));
@@ -226,13 +220,12 @@ Status IncomingMigration::plan_mapping(Process& p) {
     }
     if (has_protection_keys()) plan_ops(h, ops_for(taking_all_keys(*h.image), OMX_OP_MAY_FAIL));
     plan_ops(h, std::move(plain));
-    auto remote = remote_window::map_back(*h.image);
-    if (!remote) return std::unexpected(remote.error());
-    plan_ops(h, std::move(*remote));
+    auto remote = OMX_VALUE(remote_window::map_back(*h.image));
+    plan_ops(h, std::move(remote));
     OMX_TRY(plan_files(p));
     plan_ops(h, std::move(stack));                   // what `ps` shows goes last: until here it may have to stay
     plan_traits(p);
-    OMX_TRY(plan_layout(p, *dir));
+    OMX_TRY(plan_layout(p, dir));
     plan_actions(p);
     plan_cpu_timers(p);
     return {};
@@ -349,20 +342,19 @@ Status IncomingMigration::plan_files(Process& p) {
         uint64_t bytes = 0;
         for (auto& g : h.image->regions)
             if (g.file == static_cast<int32_t>(i)) bytes = std::max(bytes, g.file_offset + (g.end - g.start));
-        auto fd = h.is_recovery && !is_anonymous_memory(h.image->files[i]) ? recovery_.file_of(p.pid, i) : file_for(p, h.image->files[i], bytes);
-        if (!fd) return std::unexpected(fd.error());
-        if (!room && !mapped_shared(*h.image, i)) *fd = -1;
-        if (ServedFile::behind(*fd)) {
+        auto fd = OMX_VALUE(h.is_recovery && !is_anonymous_memory(h.image->files[i]) ? recovery_.file_of(p.pid, i) : file_for(p, h.image->files[i], bytes));
+        if (!room && !mapped_shared(*h.image, i)) fd = -1;
+        if (ServedFile::behind(fd)) {
             for (auto& g : h.image->regions)
                 if (g.kind == RegionKind::file && of_file(g, i)) h.served.add_region(g);
-        } else if (is_path_only(*fd)) *fd = h.readers.emplace_back(originals.readable(*fd, file_server_.named_files())).get();
+        } else if (is_path_only(fd)) fd = h.readers.emplace_back(originals.readable(fd, file_server_.named_files())).get();
         for (auto& g : h.image->regions)
             if (g.kind == RegionKind::shared_anonymous && of_file(g, i))
-                h.shared.push_back({g.start, g.end, g.file_offset, *fd});
-        if (*fd >= 0) take(i, *fd, false);
+                h.shared.push_back({g.start, g.end, g.file_offset, fd});
+        if (fd >= 0) take(i, fd, false);
         else h.whole.push_back(i);
         bool read = std::ranges::any_of(h.image->regions, [&](auto& g) { return is_readers(g) && of_file(g, i); });
-        if (*fd >= 0 && read) take(i, reader_of(h, *fd), true);
+        if (fd >= 0 && read) take(i, reader_of(h, fd), true);
     }
     std::ranges::sort(h.shared, {}, &SharedPart::start);
     Ops whole;
@@ -394,11 +386,10 @@ Status IncomingMigration::plan_files(Process& p) {
 
 Result<std::vector<SlotOp>> IncomingMigration::map_files(Process& p, const FilesToHand& files) {
     auto& h = *p.homecoming;
-    auto numbers = read_inbox(p, files.size());
-    if (!numbers) return std::unexpected(numbers.error());
+    auto numbers = OMX_VALUE(read_inbox(p, files.size()));
     Ops maps, closes;
     for (size_t i = 0; i < files.size(); i++) {
-        int number = (*numbers)[i];
+        int number = numbers[i];
         bool is_kept = h.is_recovery || kept_.find(p.pid, h.image->files[files[i].index]) >= 0;
         auto flags = is_kept && !is_path_only(files[i].fd) ? flags_if_mapping_is_an_access(files[i].fd) : std::nullopt;
         if (flags) maps.push_back(op(SYS_fcntl, {arg(number), F_SETFL, arg(*flags | O_NOATIME)}, OMX_OP_MAY_FAIL));

@@ -36,10 +36,9 @@ Result<bool> DeputyInjector::next_errand(Thread& t, Errands& errands) {
     while (!errands.empty()) {
         auto errand = std::move(errands.front());
         errands.pop_front();
-        auto ops = errand();
-        if (!ops) return std::unexpected(ops.error());
-        if (ops->empty()) continue;
-        post_ours(t, *ops);
+        auto ops = OMX_VALUE(errand());
+        if (ops.empty()) continue;
+        post_ours(t, ops);
         return true;
     }
     return false;

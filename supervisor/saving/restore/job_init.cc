@@ -156,14 +156,12 @@ Result<BuildReport> build_job(const InitSetup& setup, SaveReader& reader, Unique
         if (rlimit limit{}; getrlimit(resource, &limit) == 0)
             limit.rlim_cur = limit.rlim_max, setrlimit(resource, &limit);
     auto plan = plan_tree(reader.job());
-    auto clocks = plan ? enter_namespaces(setup, reader.job().machine) : std::unexpected(plan.error());
-    if (!clocks) return std::unexpected(clocks.error());
+    auto clocks = OMX_VALUE(plan ? enter_namespaces(setup, reader.job().machine) : std::unexpected(plan.error()));
     OMX_TRY(start_seed(setup, reader.job(), *plan));
     TransferMeter meter(setup.shows_progress);
-    auto parked = build_tree(*plan, reader, setup.capabilities, meter);
-    if (!parked) return std::unexpected(parked.error());
+    auto parked = OMX_VALUE(build_tree(*plan, reader, setup.capabilities, meter));
     past = file_with_past(begin_fresh_pids(setup, reader.job(), *plan));
-    return BuildReport{{}, std::move(*parked), *clocks};
+    return BuildReport{{}, std::move(parked), clocks};
 }
 
 [[noreturn]] void run_init(const InitSetup& setup, SaveReader& reader) {

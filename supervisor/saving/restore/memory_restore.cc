@@ -137,19 +137,17 @@ Status restore_memory(BlankProcess& process, const SavedProcess& saved, const Im
             is_written[static_cast<size_t>(region.file)] = true;
     std::vector<int> fds;
     for (const auto& file : image.files) {
-        auto fd = files.for_mapping(static_cast<uint32_t>(file.handle), is_written[fds.size()]);
-        if (!fd) return std::unexpected(fd.error());
-        fds.push_back(*fd);
+        auto fd = OMX_VALUE(files.for_mapping(static_cast<uint32_t>(file.handle), is_written[fds.size()]));
+        fds.push_back(fd);
     }
     // Its forks would inherit what belongs to a thread, so that is set last.
     auto bare = image;
     bare.threads = {{.tid = image.threads.front().tid}};
     bare.locks_future = 0;
     auto inherited = inherited_from(process, saved, image);
-    auto plan = plan_restore(bare, fds, {}, inherited.kept);
-    if (!plan) return std::unexpected(plan.error());
+    auto plan = OMX_VALUE(plan_restore(bare, fds, {}, inherited.kept));
     forget_parent(process);
-    OMX_TRY(run_plan(process, *plan));
+    OMX_TRY(run_plan(process, plan));
     for (auto [start, end] : inherited.stale)
         process.calls.require("clearing memory", SYS_madvise, start, end - start, MADV_DONTNEED);
     name_program(process, saved, image.mm);
