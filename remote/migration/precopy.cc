@@ -107,7 +107,7 @@ void MigrationSource::look_who_goes_ahead() {
 bool can_make_userfault(const GuestThread& t) {
     const auto& p = *t.process;
     user_regs_struct regs{};
-    if (!is_precopy_at(p, Precopy::Stage::awaits_thread) || p.frozen || p.landing) return false;
+    if (!is_precopy_at(p, Precopy::Stage::awaits_thread) || p.frozen) return false;
     if (t.call.is_pending() || t.lent_moment || t.exiting || t.content_wanted || !p.system_call) return false;
     return tracee::registers(t.tid, regs) && !in_island(regs);
 }

@@ -5,7 +5,7 @@
 #include "loader/image/image_check.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/present.h"
-#include "remote/process/records/guest_injector.h"
+#include "remote/process/records/guest_calls.h"
 #include "remote/process/traps/filter.h"
 
 namespace omx {
@@ -34,11 +34,11 @@ uint64_t sample_unchanged_bytes(GuestProcess& p, const PageDigests& digests) {
 }
 
 UniqueFd new_userfault_of(GuestThread& t) {
-    auto instruction = t.process->system_call;
-    auto number = make_call(t, instruction, SYS_userfaultfd, {kUserfaultFlags, 0, 0, kWorkersOwnCall}).value_or(-1);
+    auto calls = injector_for(t.tid, *t.process);
+    auto number = calls.call(SYS_userfaultfd, kUserfaultFlags, 0, 0, kWorkersOwnCall);
     if (number < 0) return {};
     auto ours = take_descriptor(t.tid, static_cast<int>(number));
-    make_call(t, instruction, SYS_close, {static_cast<uint64_t>(number), 0, 0, kWorkersOwnCall});
+    calls.call(SYS_close, number, 0, 0, kWorkersOwnCall);
     return std::move(ours).value_or(UniqueFd());
 }
 
@@ -54,8 +54,8 @@ bool stop_at_mremap(GuestThread& t) {
                BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)}}};
     p.memory.through(t.tid);
     return p.memory.write_forced(GuestAddr(p.scratch), std::as_bytes(std::span(&filter, 1))) &&
-           make_call(t, p.system_call, SYS_seccomp,
-                     {SECCOMP_SET_MODE_FILTER, kAddedFilterFlags, p.scratch, kWorkersOwnCall}) == 0;
+           injector_for(t.tid, p).call(SYS_seccomp, SECCOMP_SET_MODE_FILTER, kAddedFilterFlags, p.scratch,
+                                       kWorkersOwnCall) == 0;
 }
 
 }  // namespace

@@ -80,7 +80,7 @@ bool CheckpointSource::take(const Request& request, bool may_be_live) {
     };
     auto* p = guests_.process(request.pid);
     if (!p || p->stage != Process::Stage::running || p->killed || p->threads.empty() || p->homing || p->going_ahead ||
-        p->arrival || p->lender.value || (p->landing && p->landing->come))
+        p->arrival || p->lender.value)
         return decline(0);
     end_snapshot(request.pid);
     auto& record = records_[request.pid];

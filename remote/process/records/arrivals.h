@@ -38,7 +38,6 @@ struct Arrival {
     std::vector<LazyRegion> lazy;
     std::vector<SignalFrame> signals;      // that it has met on its way
     bool is_complete = false;              // home has been told so, and may have given it up
-    UniqueFd written;                      // its /proc/PID/mem, by which its threads are set up
     std::vector<pid_t> inner_tids{};             // as in its image
 };
 

@@ -175,8 +175,6 @@ struct GuestProcess {
     UniqueFd userfault;                           // can watch its memory, and doesn't yet; invalid: none
     std::unique_ptr<GoingAhead> going_ahead;     // it is wanted there, and still runs
     PageRoute route;
-    struct Landing { bool come = false; };
-    std::optional<Landing> landing;              // never set
     HomePid lender;                              // that waits in vfork until this process executes or ends; 0: none
     std::optional<uint64_t> by_default;          // of such a child: signals with no action of its own
     bool frozen = false;                         // for either of the next two reasons

@@ -5,7 +5,6 @@
 #include <optional>
 
 #include "remote/process/records/guest.h"
-#include "remote/process/records/guest_calls.h"
 
 namespace omx {
 
@@ -37,9 +36,6 @@ private:
 };
 
 void kill_guest(GuestProcess&);
-inline std::optional<int64_t> make_call(GuestThread& t, uint64_t, uint32_t nr, const CallArgs& args) {
-    return injector_for(t.tid, *t.process).call({nr, args});
-}
 void inject(GuestThread&, uint64_t nr, const CallArgs&, Then);
 void put_in_front_of_held_call(GuestThread&);
 
