@@ -23,7 +23,7 @@ namespace {
 
 Status capture_registers(ThreadState& t) {
     if (!tracee::registers(t.tid, t.regs)) return fail_errno("registers of the process");
-    if (t.regs.cs != tracee::kCodeSegment64) return fail("it is a 32-bit program");
+    if (!is_64_bit(t.regs)) return fail("it is a 32-bit program");
     t.regs.rax = 0;                         // what execve returns, were there anybody to return to
     t.regs.orig_rax = ~0ull;                // in no call: nothing to restart
     if (!tracee::signal_mask(t.tid, t.blocked)) return fail_errno("signal mask");

@@ -60,9 +60,6 @@ inline void restore_arguments(user_regs_struct& regs, const user_regs_struct& fr
 // A step ends by a SIGTRAP: where that is blocked the kernel unblocks it and makes its action the default one.
 constexpr uint64_t kAllButTrap = ~(uint64_t{1} << (SIGTRAP - 1));
 
-// A thread that runs 64-bit code has this in its register cs.
-constexpr uint64_t kCodeSegment64 = 0x33;
-
 // A stop's parts.
 inline int event_of(int status) { return status >> 16; }
 constexpr int kSyscallStop = SIGTRAP | 0x80;
