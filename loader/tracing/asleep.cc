@@ -11,6 +11,7 @@
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/time_units.h"
 
 namespace omx {
 
@@ -94,10 +95,15 @@ std::optional<uint64_t> sleeps_of(HomeTid tid) {
 BlockedCall blocked_call(HomeTid tid) {
     std::istringstream text(read_unless_locked(tid, "syscall"));
     BlockedCall call;
-    uint64_t stack = 0;
     text >> call.nr >> std::hex;
     for (auto& argument : call.args) text >> argument;
-    return text >> stack >> call.site ? call : BlockedCall{};
+    return text >> call.stack >> call.site ? call : BlockedCall{};
+}
+
+std::optional<nanoseconds> read_time_out(GuestMemory& memory, uint64_t at, seconds longest) {
+    auto time = at ? read_at<timespec>(memory, at) : std::nullopt;
+    if (!time || !is_valid_time(*time) || time->tv_sec > longest.count()) return std::nullopt;
+    return nanoseconds(in_ns(*time));
 }
 
 bool is_relative_futex_wait(uint64_t nr, const std::array<uint64_t, 6>& args) {

@@ -1,6 +1,7 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/remote_memory.h"
 #include "protocol/syscalls/row_words.h"
+#include <algorithm>
 #include <fcntl.h>
 #include <linux/mempolicy.h>
 #include <linux/sched.h>
@@ -55,13 +56,10 @@ bool has_two_halves(uint32_t nr, const CallArgs& args) {
 }
 
 bool only_waits(uint32_t nr, const CallArgs& args, const std::function<bool(uint64_t)>& takes_time) {
-    auto for_ever_or = [&](unsigned at) { return args[at] == 0 || takes_time(args[at]); };
+    auto [kind, at, error] = row_of(nr).time_out;
+    if (kind == TimeOutArg::milliseconds) return static_cast<int32_t>(args[at]) != 0;
+    if (kind != TimeOutArg::none && !error) return args[at] == 0 || takes_time(args[at]);
     switch (nr) {
-        case SYS_poll: return static_cast<int32_t>(args[2]) != 0;
-        case SYS_epoll_wait: case SYS_epoll_pwait: return static_cast<int32_t>(args[3]) != 0;
-        case SYS_ppoll: return for_ever_or(2);
-        case SYS_epoll_pwait2: return for_ever_or(3);
-        case SYS_select: case SYS_pselect6: return for_ever_or(4);
         case SYS_pause: return true;
         // Where what is left of it is to be written elsewhere, it must have begun.
         case SYS_nanosleep: return (!args[1] || args[1] == args[0]) && takes_time(args[0]);
@@ -69,11 +67,6 @@ bool only_waits(uint32_t nr, const CallArgs& args, const std::function<bool(uint
             return (args[1] & TIMER_ABSTIME || !args[3] || args[3] == args[2]) && takes_time(args[2]);
         default: return false;
     }
-}
-
-bool has_own_mask(uint32_t nr) {
-    return nr == SYS_rt_sigsuspend || nr == SYS_ppoll || nr == SYS_pselect6 || nr == SYS_epoll_pwait ||
-           nr == SYS_epoll_pwait2 || nr == SYS_io_pgetevents;
 }
 
 bool waits_for_lock(uint32_t nr, const CallArgs& args) {
@@ -216,92 +209,19 @@ Placement place_xattr_args(const CallArgs& args) {
     return forward;
 }
 
-bool leaves_numbers(uint32_t nr) {
-    switch (nr) {
-        case SYS_read:
-        case SYS_write:
-        case SYS_readv:
-        case SYS_writev:
-        case SYS_pread64:
-        case SYS_pwrite64:
-        case SYS_lseek:
-        case SYS_fstat:
-        case SYS_stat:
-        case SYS_lstat:
-        case SYS_newfstatat:
-        case SYS_statx:
-        case SYS_access:
-        case SYS_faccessat:
-        case SYS_getdents64:
-        case SYS_readlink:
-        case SYS_sendto:
-        case SYS_recvfrom:
-        case SYS_sendmsg:
-        case SYS_getsockopt:
-        case SYS_setsockopt:
-        case SYS_poll:
-        case SYS_ppoll:
-        case SYS_select:
-        case SYS_pselect6:
-        case SYS_epoll_wait:
-        case SYS_epoll_pwait:
-        case SYS_epoll_ctl:
-        case SYS_wait4:
-        case SYS_kill:
-        case SYS_sysinfo:
-        case SYS_uname:
-        case SYS_getcwd:
-        case SYS_getrusage:
-        case SYS_getppid:
-        case SYS_getpgrp:
-        case SYS_getuid:
-        case SYS_geteuid:
-        case SYS_getgid:
-        case SYS_getegid:
-        case SYS_umask:
-        case SYS_chdir:
-        case SYS_fchdir:
-        case SYS_unlink:
-        case SYS_unlinkat:
-        case SYS_rename:
-        case SYS_renameat:
-        case SYS_renameat2:
-        case SYS_mkdir:
-        case SYS_mkdirat:
-        case SYS_rmdir:
-        case SYS_chmod:
-        case SYS_fchmod:
-        case SYS_fchmodat:
-        case SYS_fchown:
-        case SYS_fchownat:
-        case SYS_utimensat:
-        case SYS_ftruncate:
-        case SYS_fsync:
-        case SYS_fdatasync:
-        case SYS_fadvise64:
-        case SYS_flock:
-        case SYS_statfs:
-        case SYS_fstatfs:
-        case SYS_waitid:
-        case SYS_clock_gettime:
-        case SYS_sched_getaffinity:
-        case SYS_rt_sigtimedwait:
-        case SYS_rt_sigsuspend:
-        case SYS_pause:
-        case SYS_connect:
-        case SYS_readlinkat:
-        case SYS_faccessat2:
-        case SYS_rt_sigaction:
-        case SYS_rt_sigprocmask:
-        case SYS_mmap:  // guard pages and temporary room around a call; a guest's mapping that is tried
-        case SYS_munmap:
-        case SYS_mprotect:
-        case SYS_mremap:
-        case SYS_madvise:
-            return true;
-        default:
-            return false;
-    }
+std::optional<FileTransfer> FileTransfer::of(uint64_t nr, const CallArgs& args) {
+    const Row& row = row_of(nr);
+    if (!row.transfers) return std::nullopt;
+    bool has_flags = row.args[5].show != Show::none;
+    bool has_offset = row.args[3].show != Show::none && !(has_flags && args[3] == ~uint64_t{0});
+    return FileTransfer{.writes = row.args[1].direction == Direction::in, .has_vectors = row.args[1].shape == Shape::iovec,
+                        .offset = has_offset ? std::optional(args[3]) : std::nullopt, .flags = has_flags ? args[5] : 0};
+}
+
+uint64_t message_flags_of(uint64_t nr, const CallArgs& args) {
+    const auto& shown = row_of(nr).args;
+    auto flags = std::ranges::find(shown, Show::message_flags, &Arg::show);
+    return flags == shown.end() ? 0 : args[static_cast<size_t>(flags - shown.begin())];
 }
 
 }  // namespace omx

@@ -3,6 +3,7 @@
 #include "protocol/syscalls/table.h"
 #include <csignal>
 #include <functional>
+#include <optional>
 #include <sched.h>
 
 namespace omx {
@@ -18,7 +19,7 @@ bool only_waits(uint32_t nr, const CallArgs&, const std::function<bool(uint64_t 
 // The same of locks on files; but these are waited for again behind a handler that restarts calls.
 bool waits_for_lock(uint32_t nr, const CallArgs&);
 // Whether it may wait under a mask of signals that is not its thread's.
-bool has_own_mask(uint32_t nr);
+inline bool has_own_mask(uint32_t nr) { return row_of(nr).mask_argument >= 0; }
 // Until one of them ends or stops: not if it only looks.
 bool waits_for_children(uint32_t nr, const CallArgs&);
 // Whether it waits for the very child of which a signal tells: then it returns with that child, and natively no handler's
@@ -50,7 +51,14 @@ Placement place_sendmsg(const CallArgs&);
 Placement place_sendmmsg(const CallArgs&);
 Placement place_xattr_args(const CallArgs&);
 
-// Calls that close, replace and make no descriptor, whatever their arguments are. Any other may.
-bool leaves_numbers(uint32_t nr);
+// The arguments of read, write and their kin.
+struct FileTransfer {
+    bool writes = false, has_vectors = false;
+    std::optional<uint64_t> offset;      // Empty if it uses the file's own.
+    uint64_t flags = 0;
+    static std::optional<FileTransfer> of(uint64_t nr, const CallArgs&);
+};
+// MSG_DONTWAIT and the like. It is 0 for a call that has none.
+uint64_t message_flags_of(uint64_t nr, const CallArgs&);
 
 }  // namespace omx

@@ -68,10 +68,12 @@ const Row* find_row(uint32_t nr) {
     return &table[positions[nr]];
 }
 
-std::string_view call_name(uint32_t nr) {
-    const Row* row = find_row(nr);
-    return row ? row->name : std::string_view{};
+const Row& row_of(uint64_t nr) {
+    static constexpr Row kNone;
+    return nr < kNumbers && positions[nr] != kNoRow ? table[positions[nr]] : kNone;
 }
+
+std::string_view call_name(uint32_t nr) { return row_of(nr).name; }
 
 Form form_of(const Row& row, const CallArgs& args) {
     if (!row.subtable) return {&row, nullptr};
@@ -91,18 +93,13 @@ Placement place_of(uint32_t nr, const CallArgs& args) {
     return {row->place, row->why};
 }
 
-Changes changed_by(uint32_t nr) {
-    const Row* row = find_row(nr);
-    return row ? row->changes : Changes::nothing;
-}
+Changes changed_by(uint32_t nr) { return row_of(nr).changes; }
 
 Effect effect_of_ioctl(const CallArgs& args) { return form_of(*find_row(SYS_ioctl), args).variant->effect; }
 
 bool may_block(uint32_t nr, const CallArgs& args) {
-    const Row* row = find_row(nr);
-    if (!row) return false;
-    Form form = form_of(*row, args);
-    return form.variant ? form.variant->blocks : row->blocks;
+    Form form = form_of(row_of(nr), args);
+    return form.variant ? form.variant->blocks : form.row->blocks;
 }
 
 bool untrapped(const Row& row) { return row.place == Place::local && !row.noted && row.local_when.empty(); }

@@ -4,6 +4,7 @@
 #include <array>
 #include <cstdint>
 #include <optional>
+#include <poll.h>
 #include <span>
 #include <string_view>
 
@@ -32,6 +33,7 @@ struct Placement {
 struct Row;                                              // fields: see the implementation part below
 std::span<const Row> rows();                             // ascending by number
 const Row* find_row(uint32_t nr);                        // nullptr: Linux has no such call (place home)
+const Row& row_of(uint64_t nr);                          // An empty row if Linux has no such call.
 std::string_view call_name(uint32_t nr);                 // "openat", "" if unknown; call_text() of trace.h knows all
 // Where this very call runs: the row, refined by its subtable (ioctl, fcntl, prctl, socket options, …) or by its flags
 // (mmap, clone). Used by the worker to act and by home to check. A trapped call may turn out to be `local` (the filter
@@ -193,6 +195,17 @@ struct Subtable {
     Variant nonsense{};
 };
 
+// What a call does to its process's descriptor table, whatever its arguments are.
+enum class TableChange : uint8_t { may_change, stay, lowest_free_is_taken };
+
+// A wait's relative time-out.
+struct TimeOutArg {
+    // The last two are in memory. Only into one that is `counted_down` does the kernel write the time that is left.
+    enum Kind : uint8_t { none, milliseconds, constant, counted_down } kind = none;
+    uint8_t argument = 0;
+    uint8_t error = 0;                           // The errno when the time is over, if that is a failure.
+};
+
 using Judge = Placement (*)(const CallArgs&);
 
 struct Row {
@@ -204,6 +217,11 @@ struct Row {
     bool blocks = false;
     bool noted = false;                          // local, but the worker is told first: it must know of it
     Changes changes = Changes::nothing;
+    TableChange descriptors = TableChange::may_change;
+    bool transfers = false;                      // It is read, write or one of their kin: see FileTransfer.
+    short socket_events = 0;                     // What it waits for at a socket, under that socket's own time-out.
+    TimeOutArg time_out{};
+    int8_t mask_argument = -1;                   // It leads to the signal mask under which the call waits.
     int8_t lowers = -1;                          // this argument, a count of bytes, may be lowered for a huge buffer
     std::span<const When> local_when{};          // one of them is enough; for a `local` row: none else
     std::span<const When> stopped_when{};        // likewise: its registers have to be rewritten (remote/forwarding/time/timekeeper.cc)
@@ -214,6 +232,12 @@ struct Row {
     constexpr Row blocking() const { Row r = *this; r.blocks = true; return r; }
     constexpr Row noted_there() const { Row r = *this; r.noted = true; return r; }
     constexpr Row changing(Changes what) const { Row r = *this; r.changes = what; return r; }
+    constexpr Row keeping_fds() const { Row r = *this; r.descriptors = TableChange::stay; return r; }
+    constexpr Row opening() const { Row r = *this; r.descriptors = TableChange::lowest_free_is_taken; return r; }
+    constexpr Row transferring() const { Row r = *this; r.transfers = true; return r; }
+    constexpr Row awaiting(short events) const { Row r = *this; r.socket_events = events; return r; }
+    constexpr Row timed(TimeOutArg limit) const { Row r = *this; r.time_out = limit; return r; }
+    constexpr Row masking(int8_t argument) const { Row r = *this; r.mask_argument = argument; return r; }
     constexpr Row because(std::string_view w) const { Row r = *this; r.why = w; return r; }
     constexpr Row returning(Returns how) const { Row r = *this; r.returns = how; return r; }
     constexpr Row lowering(int8_t argument) const { Row r = *this; r.lowers = argument; return r; }

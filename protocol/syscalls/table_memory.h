@@ -35,15 +35,15 @@ inline constexpr std::string_view noted_sleep = "the node's kernel runs it, the 
 inline constexpr Row memory_rows[] = {
     row(9, "mmap", life, {address, size, protection, map_flags, fd, off})
         .returning(Returns::address).allowed_when(anonymous_small_pages).by(place_mmap)
-        .because("home opens the way to the file's content, the node maps it"),
-    row(10, "mprotect", local, {address, size, protection}),
-    row(11, "munmap", local, {address, size}),
+        .because("home opens the way to the file's content, the node maps it").keeping_fds(),
+    row(10, "mprotect", local, {address, size, protection}).keeping_fds(),
+    row(11, "munmap", local, {address, size}).keeping_fds(),
     row(12, "brk", local, {address}).returning(Returns::address),
-    row(25, "mremap", local, {address, size, size, hex, address}).returning(Returns::address),
+    row(25, "mremap", local, {address, size, size, hex, address}).returning(Returns::address).keeping_fds(),
     row(26, "msync", both, {address, size, hex})
         .because("home has the file itself; where a guest maps none that others could see, its node does it alone"),
     row(27, "mincore", local, {address, size, address}),
-    row(28, "madvise", local, {address, size, num}),
+    row(28, "madvise", local, {address, size, num}).keeping_fds(),
     row(149, "mlock", life, {address, size}).because(locking),
     row(150, "munlock", local, {address, size}),
     row(151, "mlockall", life, {hex}).because(locking),
@@ -96,7 +96,7 @@ inline constexpr Row memory_rows[] = {
         .allowed_when(other_futexes).stopped_if(realtime_futexes).by(place_futex).because(own_moment),
     row(219, "restart_syscall", local).blocking(),
     row(228, "clock_gettime", cached, {num, out(bytes(16))})
-        .allowed_when(steady_clocks).by(place_clock_gettime).because(told_clock),
+        .allowed_when(steady_clocks).by(place_clock_gettime).because(told_clock).keeping_fds(),
     row(229, "clock_getres", forward, {num, out(bytes(16))}).allowed_when(named_clocks).by(place_clock_getres),
     row(230, "clock_nanosleep", forward, {num, hex, timespec, in_maybe_out(bytes(16), even_failed())}).blocking()
         .noted_there().allowed_when(own_sleeps).stopped_if(cpu_sleeps).by(place_clock_nanosleep).because(homes_moment),

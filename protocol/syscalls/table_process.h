@@ -34,18 +34,18 @@ inline constexpr Row process_rows[] = {
     row(308, "setns", forward, {fd, clone_flags}).by(place_setns).changing(rights),
 
     // Waiting for children, ids, groups, sessions.
-    row(61, "wait4", forward, {pid, out(bytes(4), if_positive), wait_options, rusage_out}).blocking(),
+    row(61, "wait4", forward, {pid, out(bytes(4), if_positive), wait_options, rusage_out}).blocking().keeping_fds(),
     // Only parts of siginfo are written, and rusage only if there is a child: what was there before must stay.
-    row(247, "waitid", forward, {num, pid, inout(bytes(28)), wait_options, inout(bytes(144))}).blocking(),
-    row(102, "getuid", forward),
-    row(104, "getgid", forward),
+    row(247, "waitid", forward, {num, pid, inout(bytes(28)), wait_options, inout(bytes(144))}).blocking().keeping_fds(),
+    row(102, "getuid", forward).keeping_fds(),
+    row(104, "getgid", forward).keeping_fds(),
     row(105, "setuid", forward, {id}).changing(rights),
     row(106, "setgid", forward, {id}).changing(rights),
-    row(107, "geteuid", forward),
-    row(108, "getegid", forward),
+    row(107, "geteuid", forward).keeping_fds(),
+    row(108, "getegid", forward).keeping_fds(),
     row(109, "setpgid", forward, {pid, pid}),
-    row(110, "getppid", forward),
-    row(111, "getpgrp", forward),
+    row(110, "getppid", forward).keeping_fds(),
+    row(111, "getpgrp", forward).keeping_fds(),
     row(112, "setsid", forward),
     row(113, "setreuid", forward, {id, id}).changing(rights),
     row(114, "setregid", forward, {id, id}).changing(rights),
@@ -62,8 +62,8 @@ inline constexpr Row process_rows[] = {
     row(125, "capget", forward, {in_maybe_out(bytes(8), even_failed()), inout(bytes(24))}),
     row(126, "capset", forward, {in_maybe_out(bytes(8), even_failed()), in(bytes(24))}).changing(rights),
     row(424, "pidfd_send_signal", forward, {fd, signo, siginfo_in, hex}).changing(signals),
-    row(434, "pidfd_open", forward, {pid, hex}),
-    row(438, "pidfd_getfd", forward, {fd, fd, hex}),
+    row(434, "pidfd_open", forward, {pid, hex}).opening(),
+    row(438, "pidfd_getfd", forward, {fd, fd, hex}).opening(),
     row(312, "kcmp", forward, {pid, pid, command, hex, hex}).by(kcmp_types),
     row(135, "personality", both, {hex}).by(place_personality).returning(Returns::hex)
         .because("it changes how memory is laid out on the node, too"),
@@ -75,7 +75,7 @@ inline constexpr Row process_rows[] = {
     row(160, "setrlimit", forward, {num, limit_in}),
     row(302, "prlimit64", forward, {pid, num, limit_in, limit_out}),
     // To what home says of CPU time the worker adds the node's part: remote/base/cpu_time.cc.
-    row(98, "getrusage", forward, {num, out(bytes(144))}),
+    row(98, "getrusage", forward, {num, out(bytes(144))}).keeping_fds(),
     row(100, "times", forward, {out(bytes(32))}),
 
     // Scheduling: recorded at home.
@@ -89,7 +89,7 @@ inline constexpr Row process_rows[] = {
     row(147, "sched_get_priority_min", forward, {num}),
     row(148, "sched_rr_get_interval", forward, {pid, out(bytes(16))}),
     row(203, "sched_setaffinity", forward, {pid, uns, in(at_most(65536, times_unsigned(1)))}).changing(scheduling),
-    row(204, "sched_getaffinity", forward, {pid, uns, out(at_most(65536, times_unsigned(1)), result())}),
+    row(204, "sched_getaffinity", forward, {pid, uns, out(at_most(65536, times_unsigned(1)), result())}).keeping_fds(),
     row(251, "ioprio_set", forward, {num, pid, hex}).changing(scheduling),
     row(252, "ioprio_get", forward, {num, pid}),
     // With E2BIG the kernel tells its own size in the first word.
@@ -99,15 +99,16 @@ inline constexpr Row process_rows[] = {
 
     // Signals: home decides; dispositions and masks are mirrored.
     row(13, "rt_sigaction", both, {signo, in(bytes(32)), out(bytes(32)), size}).allowed_when(nothing_set).by(place_if_set)
-        .because("the deputy's dispositions mirror the guest's, the handler runs on the node"),
+        .because("the deputy's dispositions mirror the guest's, the handler runs on the node").keeping_fds(),
     row(14, "rt_sigprocmask", both, {num, sigset(3), out(bytes(8)), size}).allowed_when(nothing_set).by(place_if_set)
-        .because("the deputy's mask mirrors the guest's"),
-    row(34, "pause", forward).blocking(),
-    row(62, "kill", forward, {pid, signo}).changing(signals),
+        .because("the deputy's mask mirrors the guest's").keeping_fds(),
+    row(34, "pause", forward).blocking().keeping_fds(),
+    row(62, "kill", forward, {pid, signo}).changing(signals).keeping_fds(),
     row(127, "rt_sigpending", forward, {out(at_most(8, times(1))), size}),
-    row(128, "rt_sigtimedwait", forward, {sigset(3), out(bytes(128), if_positive), timespec, size}).blocking(),
+    row(128, "rt_sigtimedwait", forward, {sigset(3), out(bytes(128), if_positive), timespec, size}).blocking()
+        .timed({TimeOutArg::constant, 2, EAGAIN}).keeping_fds(),
     row(129, "rt_sigqueueinfo", forward, {pid, signo, siginfo_in}).changing(signals),
-    row(130, "rt_sigsuspend", forward, {sigset(1), size}).blocking(),
+    row(130, "rt_sigsuspend", forward, {sigset(1), size}).blocking().masking(0).keeping_fds(),
     row(200, "tkill", forward, {pid, signo}).changing(signals),
     row(234, "tgkill", forward, {pid, pid, signo}).changing(signals),
     row(297, "rt_tgsigqueueinfo", forward, {pid, pid, signo, siginfo_in}).changing(signals),
@@ -124,7 +125,7 @@ inline constexpr Row process_rows[] = {
     row(224, "timer_gettime", cached, {num, itimer_out}).because(cpu_timers),
     row(225, "timer_getoverrun", cached, {num}).because(cpu_timers),
     row(226, "timer_delete", forward, {num}),
-    row(283, "timerfd_create", forward, {num, open_flags}),
+    row(283, "timerfd_create", forward, {num, open_flags}).opening(),
     row(286, "timerfd_settime", forward, {fd, hex, itimer_in, itimer_out}),
     row(287, "timerfd_gettime", forward, {fd, itimer_out}),
 };

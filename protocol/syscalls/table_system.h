@@ -11,8 +11,8 @@ inline constexpr std::string_view asynchronous =
 inline constexpr std::string_view rings = "its rings are memory shared with home's kernel";
 
 inline constexpr Row system_rows[] = {
-    row(63, "uname", forward, {out(bytes(390))}),
-    row(99, "sysinfo", forward, {out(bytes(112))}),
+    row(63, "uname", forward, {out(bytes(390))}).keeping_fds(),
+    row(99, "sysinfo", forward, {out(bytes(112))}).keeping_fds(),
     row(103, "syslog", forward, {command, hex, num}).by(syslog_actions),
     row(153, "vhangup", forward),
     row(159, "adjtimex", forward, {inout(bytes(208))}).changing(clocks),
@@ -51,7 +51,7 @@ inline constexpr Row system_rows[] = {
     row(208, "io_getevents", home, {hex, off, off, address, address}).because(asynchronous),
     row(209, "io_submit", home, {hex, off, address}).because(asynchronous),
     row(210, "io_cancel", home, {hex, address, address}).because(asynchronous),
-    row(333, "io_pgetevents", home, {hex, off, off, address, address, address}).because(asynchronous),
+    row(333, "io_pgetevents", home, {hex, off, off, address, address, address}).because(asynchronous).masking(5),
     row(425, "io_uring_setup", home, {uns, address}).because(rings),
     row(426, "io_uring_enter", home, {fd, uns, uns, hex, address, size}).because(rings),
     row(427, "io_uring_register", home, {fd, uns, address, uns}).because(rings),

@@ -2,6 +2,8 @@
 // deputy has used at home; the worker adds the two where a guest asks (cpu_time.cc) or has set a timer (cpu_timers.cc).
 #pragma once
 #include "loader/image/cpu_timers.h"
+#include "protocol/syscalls/guest_memory.h"
+#include "protocol/syscalls/table.h"
 #include <optional>
 #include <sys/resource.h>
 #include <sys/time.h>
@@ -16,7 +18,17 @@ struct CpuUse {
     uint64_t total_us() const { return user_us + system_us; }
 };
 CpuUse cpu_use(const rusage&);
-void add_to(rusage&, const CpuUse&);
+// These add to what a successful call has written at that address.
+void add_to_rusage(GuestMemory&, uint64_t at, const CpuUse&);
+void add_to_times(GuestMemory&, uint64_t at, const CpuUse& own, const CpuUse& children);
+
+// The child whose end a successful wait4 or waitid has reported.
+struct EndedChild {
+    pid_t id = 0;                    // As the caller sees it.
+    uint64_t usage_at = 0;
+    bool is_reaped = false;
+    static std::optional<EndedChild> of(uint64_t nr, const CallArgs&, int64_t result, GuestMemory&);
+};
 
 // Nanoseconds, less what making and restoring the process has cost; nullopt: it is gone.
 std::optional<uint64_t> read_cpu_clock(const CpuClock&, uint64_t restoring_ns);

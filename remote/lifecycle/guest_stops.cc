@@ -1,4 +1,5 @@
 // ptrace stops sorted out, and ends: everything that waitpid brings.
+#include "protocol/base/time_units.h"
 #include "protocol/recorder/flight_recorder.h"
 #include "remote/lifecycle/guest_stops.h"
 
@@ -123,9 +124,6 @@ void GuestStops::on_thread_end(Thread& t) {
 
 void GuestStops::on_process_end(Process& p, int status, const rusage& usage) {
     using namespace std::chrono;
-    auto micros = [](const timeval& t) {
-        return static_cast<uint64_t>(t.tv_sec) * 1000000 + static_cast<uint64_t>(t.tv_usec);
-    };
     auto pid = p.pid;
     // A signal that was to interrupt the old program may come behind its exec, as natively, and ends the new one then.
     bool struck = WIFSIGNALED(status) && p.last_signal[WTERMSIG(status)].si_signo == WTERMSIG(status);
@@ -142,8 +140,8 @@ void GuestStops::on_process_end(Process& p, int status, const rusage& usage) {
         link_.send(FrameType::gone, 0,
                    GoneFrame{.pid = pid,
                              .wait_status = p.dies_of.value_or(status),
-                             .user_us = micros(usage.ru_utime),
-                             .system_us = micros(usage.ru_stime),
+                             .user_us = in_us(usage.ru_utime),
+                             .system_us = in_us(usage.ru_stime),
                              .max_rss_kib = static_cast<uint64_t>(usage.ru_maxrss),
                              .wall_us = static_cast<uint64_t>(
                                  duration_cast<microseconds>(steady_clock::now() - p.since).count()),

@@ -1,7 +1,10 @@
 #include "remote/base/cpu_time.h"
+#include "supervisor/base/slow_io/tracee_memory.h"
 #include <doctest/doctest.h>
 #include <pthread.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -65,9 +68,23 @@ TEST_CASE("user and system time add up and never go back") {
     }
     rusage usage{};
     usage.ru_utime = {1, 999'999};
-    add_to(usage, {.user_us = 2, .system_us = 3, .max_rss_kib = 4});
+    TraceeMemory memory(here);
+    add_to_rusage(memory, reinterpret_cast<uint64_t>(&usage), {.user_us = 2, .system_us = 3, .max_rss_kib = 4});
     CHECK(usage.ru_utime.tv_sec == 2);
     CHECK(usage.ru_utime.tv_usec == 1);
     CHECK(usage.ru_stime.tv_usec == 3);
     CHECK(usage.ru_maxrss == 4);
+}
+
+TEST_CASE("the child of a waitid is found in the kernel's siginfo") {
+    const pid_t child = fork();
+    if (child == 0) _exit(0);
+    siginfo_t info{};
+    REQUIRE(waitid(P_PID, static_cast<id_t>(child), &info, WEXITED) == 0);
+    TraceeMemory memory(here);
+    auto ended = EndedChild::of(SYS_waitid, {P_PID, 0, reinterpret_cast<uint64_t>(&info), WEXITED, 40}, 0, memory);
+    REQUIRE(ended);
+    CHECK(ended->id == child);
+    CHECK(ended->usage_at == 40);
+    CHECK(ended->is_reaped);
 }

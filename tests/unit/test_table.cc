@@ -208,3 +208,31 @@ TEST_CASE("a wait returns with the child that SIGCHLD tells of, and with no othe
     CHECK_FALSE(waits_for_child(SYS_wait4, {anybody}, told(SIGALRM, CLD_EXITED, 70)));
     CHECK_FALSE(waits_for_child(SYS_wait4, {anybody}, told(SIGCHLD, SI_USER, 70)));
 }
+
+TEST_CASE("the table says how a transfer moves its bytes") {
+    constexpr uint64_t kOwnOffset = ~uint64_t{0};
+    CHECK(!FileTransfer::of(SYS_sendto, {}));
+    CHECK(!FileTransfer::of(uint64_t{1} << 32 | SYS_read, {}));
+    auto plain = FileTransfer::of(SYS_read, {3, 4, 5, 6, 7, 8}).value();
+    CHECK((!plain.writes && !plain.has_vectors && !plain.offset && plain.flags == 0));
+    auto full = FileTransfer::of(SYS_pwritev2, {3, 4, 5, 6, 7, 8}).value();
+    CHECK((full.writes && full.has_vectors && full.offset == 6 && full.flags == 8));
+    CHECK(!FileTransfer::of(SYS_preadv2, {3, 4, 5, kOwnOffset}).value().offset);
+    CHECK(FileTransfer::of(SYS_preadv, {3, 4, 5, kOwnOffset}).value().offset == kOwnOffset);
+    CHECK(message_flags_of(SYS_sendmsg, {3, 4, 5, 6}) == 5);
+    CHECK(message_flags_of(SYS_recvfrom, {3, 4, 5, 6}) == 6);
+    CHECK(message_flags_of(SYS_write, {3, 4, 5, 6}) == 0);
+}
+
+TEST_CASE("the table's columns about waits agree with the arguments of their rows") {
+    for (const Row& row : rows()) {
+        CAPTURE(row.name);
+        if (row.socket_events) CHECK((row.blocks && row.args[0].show == Show::fd));
+        if (row.mask_argument >= 0) CHECK(row.args.at(static_cast<size_t>(row.mask_argument)).show == Show::address);
+        if (row.time_out.kind == TimeOutArg::none) continue;
+        const Arg& limit = row.args.at(row.time_out.argument);
+        CHECK(row.blocks);
+        CHECK(limit.has_memory() == (row.time_out.kind != TimeOutArg::milliseconds));
+        CHECK((limit.direction == Direction::in) == (row.time_out.kind != TimeOutArg::counted_down));
+    }
+}

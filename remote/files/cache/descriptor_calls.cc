@@ -9,7 +9,6 @@
 
 #include "protocol/base/file_systems.h"
 #include "protocol/metadata/container_paths.h"
-#include "protocol/syscalls/judges.h"
 #include "remote/files/delegation/delegations.h"
 #include "remote/links/home/one_way_calls.h"
 #include "remote/process/records/guest_registry.h"
@@ -43,7 +42,7 @@ bool may_change_table(uint32_t nr, const CallArgs& args) {
         case SYS_execveat:
             return false;  // Not if it fails.
         default:
-            return !leaves_numbers(nr);
+            return row_of(nr).descriptors != TableChange::stay;
     }
 }
 

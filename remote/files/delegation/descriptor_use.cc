@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
+#include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal_sizes.h"
 
 namespace omx {
@@ -34,17 +35,9 @@ DescriptorUse DescriptorUse::of(uint32_t nr, const CallArgs& args) {
         if (kind == Kind::none) return DescriptorUse();
         return DescriptorUse{kind, {static_cast<int>(args[first]), second ? static_cast<int>(args[*second]) : -1}};
     };
+    if (auto transfer = FileTransfer::of(nr, args); transfer && nr != SYS_preadv2 && nr != SYS_pwritev2)
+        return on(transfer->writes ? Kind::writes : Kind::reads);
     switch (nr) {
-        case SYS_read:
-        case SYS_readv:
-        case SYS_pread64:
-        case SYS_preadv:
-            return on(Kind::reads);
-        case SYS_write:
-        case SYS_writev:
-        case SYS_pwrite64:
-        case SYS_pwritev:
-            return on(Kind::writes);
         case SYS_preadv2:
         case SYS_pwritev2:
         case SYS_lseek:
@@ -112,17 +105,14 @@ void CallsInFlight::add(Guests& guests, const GuestProcess& process, int fd, con
 }
 
 std::optional<GuestTransfer> GuestTransfer::of(GuestThread& thread, const GuestCall& call, uint32_t max_bytes) {
-    auto use = DescriptorUse::of(call.nr, call.args);
-    if (!use.transfers()) return std::nullopt;
+    auto kind = FileTransfer::of(call.nr, call.args);
+    if (!kind || !DescriptorUse::of(call.nr, call.args).transfers() || kind->offset > uint64_t{INT64_MAX / 2})
+        return std::nullopt;
     auto& memory = thread.process->memory;
     memory.through(thread.tid);
-    bool has_vectors = is_among(call.nr, {SYS_readv, SYS_writev, SYS_preadv, SYS_pwritev});
-    GuestTransfer transfer{.writes = use.kind == DescriptorUse::Kind::writes,
-                           .buffers = LongTransfer::buffers_of(call.args, has_vectors, memory)};
-    if (is_among(call.nr, {SYS_pread64, SYS_pwrite64, SYS_preadv, SYS_pwritev})) {
-        if (call.args[3] > INT64_MAX / 2) return std::nullopt;
-        transfer.offset = static_cast<int64_t>(call.args[3]);
-    }
+    GuestTransfer transfer{.writes = kind->writes,
+                           .buffers = LongTransfer::buffers_of(call.args, kind->has_vectors, memory)};
+    if (kind->offset) transfer.offset = static_cast<int64_t>(*kind->offset);
     for (auto [at, bytes] : transfer.buffers) {
         if (bytes > max_bytes - transfer.bytes || (bytes && !marshal::user_range(at, bytes))) return std::nullopt;
         transfer.bytes += static_cast<uint32_t>(bytes);

@@ -116,7 +116,7 @@ void SignalDelivery::on_signal(const SignalFrame& from_home) {
     int signal = frame.info.si_signo;
     if (signal < 1 || signal > 64 || signal == SIGKILL || signal == SIGSTOP)
         return session_.link_ended({fmt::format("home sent signal {} as one to be handled", signal), EPROTO});
-    if (!p && clones_.is_cloning()) early_signals_.push_back(frame);
+    if (!p && clones_.is_cloning()) early_.push_back({frame.pid, [this, frame] { on_signal(frame); }});
     if (!p || p->killed) return;
     if (p->arrival) return p->arrival->signals.push_back(frame);
     bool times_all = frame.info.si_code == SI_TIMER && frame.info.si_timerid < 0;
@@ -176,33 +176,26 @@ void SignalDelivery::on_kill(const KillFrame& frame) {
     if (restorer_.forget_restore(frame.pid))
         link_.send(FrameType::gone, 0, GoneFrame{.pid = frame.pid, .wait_status = SIGKILL});
     else if (clones_.is_cloning())
-        early_kills_.push_back(frame.pid);
+        early_.push_back({frame.pid, [this, pid = frame.pid] { kill_guest(*guests_.process(pid)); }});
 }
 
 // A new process gets what home had to say to it before it was born here.
 void SignalDelivery::catch_up(Process& p) {
-    for (auto& frame : std::exchange(early_signals_, {})) {
-        if (frame.pid == p.pid) on_signal(frame);
-        else if (clones_.is_cloning()) early_signals_.push_back(frame);
+    for (auto& frame : std::exchange(early_, {})) {
+        if (frame.pid == p.pid || frame.pid == HomePid()) frame.handle();
+        else if (clones_.is_cloning()) early_.push_back(std::move(frame));
     }
-    if (std::erase(early_kills_, p.pid)) kill_guest(p);
-    for (auto& frame : std::exchange(early_freezes_, {})) {
-        if (frame.pid == p.pid) on_freeze(frame);
-        else if (clones_.is_cloning()) early_freezes_.push_back(frame);
-    }
-    for (auto& frame : std::exchange(early_comes_, {})) {
-        if (frame.pid == p.pid) source_.on_come(frame);
-        else if (clones_.is_cloning()) early_comes_.push_back(frame);
-    }
-    if (!clones_.is_cloning()) early_kills_.clear();
-    for (auto& frame : std::exchange(early_scheduling_, {})) on_scheduling(frame);
+}
+
+void SignalDelivery::keep_until_born(const ComeFrame& frame) {
+    early_.push_back({frame.pid, [this, frame] { source_.on_come(frame); }});
 }
 
 // Job control at home: the deputy really stops, its guest is held. Threads that wait for home's answer stop when it
 // comes; so does the deputy's own call, natively.
 void SignalDelivery::on_freeze(const FreezeFrame& frame) {
     auto p = guests_.process(frame.pid);
-    if (!p && clones_.is_cloning()) early_freezes_.push_back(frame);
+    if (!p && clones_.is_cloning()) early_.push_back({frame.pid, [this, frame] { on_freeze(frame); }});
     if (!p) return;
     p->is_stopped = frame.frozen;
     update_freeze(*p);
@@ -327,11 +320,10 @@ bool SignalDelivery::needs_homes_cpu(Thread& t, int signal, const siginfo_t& inf
 bool begin_again_what_never_began(GuestThread& t, user_regs_struct& regs, const siginfo_t& met) {
     if (t.restart_is_ours || t.call.is_pending()) return false;
     if (static_cast<int64_t>(regs.orig_rax) < 0 || static_cast<int64_t>(regs.rax) != -abi::kErestartSys) return false;
-    CallArgs args{regs.rdi, regs.rsi, regs.rdx, regs.r10, regs.r8, regs.r9};
-    auto row = find_row(static_cast<uint32_t>(regs.orig_rax));
-    bool noted = row && row->noted;                    // the kernel's own sleep says so by another code
+    auto args = call_arguments(regs);
     auto nr = static_cast<uint32_t>(regs.orig_rax);
-    if (!noted && place_of(nr, args).place == Place::local) return false;
+    // The kernel's own sleep, which is noted, says so by another code.
+    if (!row_of(nr).noted && place_of(nr, args).place == Place::local) return false;
     auto& again = t.made_again;                        // it had begun before, and is only made once more
     bool had_begun = again.interrupted && again.nr == nr && again.rip + 2 == regs.rip && !waits_for_child(nr, args, met);
     regs.rax = static_cast<uint64_t>(-int64_t{had_begun ? again.interrupted : restart_of_not_begun(t, nr, args)});
@@ -349,8 +341,7 @@ static std::optional<uint64_t> mask_in_handler(GuestThread& t, int signal, const
     uint64_t mask = 0;
     if (regs.orig_rax == SYS_rt_sigsuspend) {
         t.process->memory.through(t.tid);
-        if (t.process->memory.read(GuestAddr(regs.rdi), std::as_writable_bytes(std::span(&mask, 1))) != sizeof mask)
-            return std::nullopt;
+        if (!read_object(t.process->memory, regs.rdi, mask)) return std::nullopt;
     } else if (has_own_mask(static_cast<uint32_t>(regs.orig_rax)) || !tracee::signal_mask(t.tid, mask)) {
         return std::nullopt;           // of who waits under another mask the kernel tells the one that comes back afterwards
     }
@@ -512,9 +503,8 @@ int restart_of_not_begun(GuestThread& t, uint32_t nr, const CallArgs& args) {
     auto& memory = t.process->memory;
     memory.through(t.tid);
     auto takes_time = [&](uint64_t at) {
-        std::array<uint64_t, 2> time{};                // a timeval or timespec
-        auto bytes = std::as_writable_bytes(std::span(time));
-        return memory.read(GuestAddr(at), bytes) == bytes.size() && (time[0] || time[1]);
+        using Time = std::array<uint64_t, 2>;          // a timeval or timespec
+        return read_at<Time>(memory, at).value_or(Time()) != Time();
     };
     if (waits_for_lock(nr, args)) return abi::kErestartSys;
     return only_waits(nr, args, takes_time) ? abi::kErestartNoHand : abi::kErestartNoIntr;
@@ -540,8 +530,9 @@ bool signal_comes_first(GuestThread& t, const GuestCall& call) {
 void put_in_time_left(GuestThread& t, uint32_t nr, CallArgs& args) {
     using namespace std::chrono;
     bool again = std::exchange(t.goes_on_waiting, false);
-    if (nr != SYS_poll && nr != SYS_epoll_wait && nr != SYS_epoll_pwait) return;
-    auto& given = args[nr == SYS_poll ? 2 : 3];
+    auto limit = row_of(nr).time_out;
+    if (limit.kind != TimeOutArg::milliseconds) return;
+    auto& given = args[limit.argument];
     auto timeout = static_cast<int32_t>(given);
     if (timeout <= 0) return;
     auto now = steady_clock::now();
@@ -552,26 +543,15 @@ void put_in_time_left(GuestThread& t, uint32_t nr, CallArgs& args) {
 // Calls that wait under a mask of their own: the signal that interrupted it at home is blocked in the thread's real
 // mask here, so that a plain restart would never run the handler (D).
 static std::optional<uint64_t> temporary_mask(GuestThread& t, const GuestCall& call) {
-    GuestAddr at;
     auto& memory = t.process->memory;
     memory.through(t.tid);
-    switch (call.nr) {
-        case SYS_rt_sigsuspend: at = GuestAddr(call.args[0]); break;
-        case SYS_ppoll: at = GuestAddr(call.args[3]); break;
-        case SYS_epoll_pwait: case SYS_epoll_pwait2: at = GuestAddr(call.args[4]); break;
-        case SYS_pselect6: case SYS_io_pgetevents: {
-            uint64_t pointer = 0;
-            if (!call.args[5] ||
-                memory.read(GuestAddr(call.args[5]), std::as_writable_bytes(std::span(&pointer, 1))) != sizeof pointer)
-                return std::nullopt;
-            at = GuestAddr(pointer);
-            break;
-        }
-        default: return std::nullopt;
-    }
-    uint64_t mask = 0;
-    if (at.null() || memory.read(at, std::as_writable_bytes(std::span(&mask, 1))) != sizeof mask) return std::nullopt;
-    t.mask_address = at;
+    if (!has_own_mask(call.nr)) return std::nullopt;
+    auto argument = static_cast<size_t>(row_of(call.nr).mask_argument);
+    uint64_t at = call.args[argument];
+    // The last argument leaves no room for the mask's size, so it points to a pair of both.
+    if (at && argument + 1 == call.args.size()) at = read_at<uint64_t>(memory, at).value_or(0);
+    auto mask = at ? read_at<uint64_t>(memory, at) : std::nullopt;
+    if (mask) t.mask_address = GuestAddr(at);
     return mask;
 }
 
@@ -638,7 +618,7 @@ void SignalDelivery::on_scheduling(const SchedulingFrame& frame) {
         if (!threads.empty()) threads.front().scheduling = frame.scheduling;           // else the image will say it
     }
     else if (auto t = guests_.thread(frame.tid)) setup_.scheduling->apply(frame.tid, frame.scheduling, t->process->folds_cpus);
-    else if (clones_.is_cloning()) early_scheduling_.push_back(frame);
+    else if (clones_.is_cloning()) early_.push_back({HomePid(), [this, frame] { on_scheduling(frame); }});
 }
 
 }  // namespace omx

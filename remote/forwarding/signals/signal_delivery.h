@@ -66,7 +66,7 @@ public:
     void finish_sigreturn(Thread&);
     void on_interrupted(Thread&);
     void catch_up(Process&);
-    void keep_until_born(const ComeFrame& frame) { early_comes_.push_back(frame); }
+    void keep_until_born(const ComeFrame&);
 
 private:
     bool answers_cpuid(Thread&, user_regs_struct);
@@ -92,12 +92,12 @@ private:
     MigrationSource& source_;
     MigrationDestination& destination_;
 
-    // Home's frames for a process that is still being created here.
-    std::vector<SignalFrame> early_signals_;
-    std::vector<HomePid> early_kills_;
-    std::vector<FreezeFrame> early_freezes_;
-    std::vector<ComeFrame> early_comes_;
-    std::vector<SchedulingFrame> early_scheduling_;
+    // Home's frames for a process that is still being created here. One for a thread has no pid.
+    struct EarlyFrame {
+        HomePid pid;
+        std::function<void()> handle;
+    };
+    std::vector<EarlyFrame> early_;
 };
 
 SignalSource real_siginfo(GuestProcess&, HomeTid wanted, siginfo_t&);

@@ -3,26 +3,19 @@
 #include <poll.h>
 #include <sys/syscall.h>
 
+#include "loader/tracing/asleep.h"
+
 namespace omx {
 namespace {
 
 // With a mask of its own, a call could also take a signal.
 bool is_instant_poll(GuestThread& t, uint32_t nr, const CallArgs& args) {
-    timespec time{};
-    switch (nr) {
-        case SYS_poll:
-            return static_cast<int>(args[2]) == 0;
-        case SYS_ppoll:
-            t.process->memory.through(t.tid);
-            return args[2] && !args[3] && read_object(t.process->memory, args[2], time) && !time.tv_sec &&
-                   !time.tv_nsec;
-        case SYS_epoll_wait:
-            return static_cast<int>(args[3]) == 0;
-        case SYS_epoll_pwait:
-            return static_cast<int>(args[3]) == 0 && !args[4];
-        default:
-            return false;
-    }
+    const auto& row = row_of(nr);
+    const auto limit = args.at(row.time_out.argument);
+    if (row.mask_argument >= 0 && args.at(static_cast<size_t>(row.mask_argument))) return false;
+    if (nr != SYS_ppoll) return row.time_out.kind == TimeOutArg::milliseconds && static_cast<int>(limit) == 0;
+    t.process->memory.through(t.tid);
+    return read_time_out(t.process->memory, limit, kEndlessWait) == std::chrono::nanoseconds(0);
 }
 
 // Nothing if the call's array holds former results, which only home's reply clears.

@@ -2,26 +2,20 @@
 #include "loader/dump/capture.h"
 #include "loader/os/elf_reader.h"
 #include "loader/procfs/proc_files.h"
+#include "loader/tracing/asleep.h"
 #include <algorithm>
 #include <sched.h>
-#include <sstream>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
 namespace omx {
 namespace {
 
-// /proc/TID/syscall: number, six arguments, stack pointer, instruction pointer. Or "running": we may have been woken before it sleeps.
+// We may have been woken before the thread sleeps.
 std::optional<GuestAddr> stack_pointer(HomeTid tid) {
-    constexpr int kLooks = 1000, kBefore = 7;
-    auto thread = ProcDir::open(HomePid(tid.value));
-    for (int look = 0; thread && look < kLooks; look++, sched_yield()) {
-        std::istringstream words(thread->read_text("syscall").value_or(""));
-        std::string word;
-        uint64_t pointer = 0;
-        for (int i = 0; i < kBefore; i++) words >> word;
-        if (words >> std::hex >> pointer) return GuestAddr(pointer);
-    }
+    constexpr int kLooks = 1000;
+    for (int look = 0; look < kLooks; look++, sched_yield())
+        if (auto stack = blocked_call(tid).stack) return GuestAddr(stack);
     return std::nullopt;
 }
 

@@ -9,6 +9,7 @@
 #include <climits>
 
 #include "protocol/base/kernel_abi.h"
+#include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal_sizes.h"
 #include "protocol/syscalls/transfer_piece.h"
 #include "remote/forwarding/signals/signal_delivery.h"
@@ -22,15 +23,6 @@ namespace {
 constexpr uint64_t kPieceBytes = 4 << 20;          // for so much neither end has to find new memory
 constexpr uint64_t kMostBytes = 0x7ffff000;        // MAX_RW_COUNT
 
-struct Kind { uint32_t nr; bool writes, vectors, at_offset, has_flags; };
-constexpr Kind kKinds[] = {
-    {SYS_read, false, false, false, false},   {SYS_write, true, false, false, false},
-    {SYS_pread64, false, false, true, false}, {SYS_pwrite64, true, false, true, false},
-    {SYS_readv, false, true, false, false},   {SYS_writev, true, true, false, false},
-    {SYS_preadv, false, true, true, false},   {SYS_pwritev, true, true, true, false},
-    {SYS_preadv2, false, true, true, true},   {SYS_pwritev2, true, true, true, true},
-};
-
 }  // namespace
 
 std::vector<LongTransfer::Buffer> LongTransfer::buffers_of(const CallArgs& args, bool vectors, GuestMemory& memory) {
@@ -43,17 +35,16 @@ std::vector<LongTransfer::Buffer> LongTransfer::buffers_of(const CallArgs& args,
 
 std::optional<LongTransfer> LongTransfer::of(const Call& call, GuestMemory& memory) {
     auto& args = call.args;
-    auto kind = std::ranges::find(kKinds, call.nr, &Kind::nr);
-    if (kind == std::end(kKinds) || (!kind->vectors && args[2] <= kMaxPayload)) return std::nullopt;
-    auto buffers = buffers_of(args, kind->vectors, memory);
+    auto kind = FileTransfer::of(call.nr, args);
+    if (!kind || (!kind->has_vectors && args[2] <= kMaxPayload)) return std::nullopt;
+    auto buffers = buffers_of(args, kind->has_vectors, memory);
     uint64_t all = 0;
     for (auto& [at, bytes] : buffers) {
         if (bytes && !marshal::user_range(at, bytes)) return std::nullopt;
         all += bytes = std::min(bytes, kMostBytes - all);
     }
-    bool at_offset = kind->at_offset && !(kind->has_flags && args[3] == ~uint64_t{0});
-    if (all <= kMaxPayload || (at_offset && args[3] > INT64_MAX - all)) return std::nullopt;
-    LongTransfer transfer{.whole = call, .writes = kind->writes, .offset = at_offset ? std::optional(args[3]) : std::nullopt, .left = {}};
+    if (all <= kMaxPayload || (kind->offset && *kind->offset > INT64_MAX - all)) return std::nullopt;
+    LongTransfer transfer{.whole = call, .writes = kind->writes, .offset = kind->offset, .left = {}};
     std::ranges::copy_if(buffers, std::back_inserter(transfer.left), &Buffer::bytes);
     return transfer;
 }
@@ -81,7 +72,7 @@ bool SyscallForwarder::begins_long_transfer(Thread& t, const GuestCall& call) {
     p.memory.through(t.tid);
     t.transfer = LongTransfer::of({call.nr, call.args}, p.memory);
     if (!t.transfer) return false;
-    bool has_flags = (call.nr == SYS_preadv2 || call.nr == SYS_pwritev2) && call.args[5];
+    bool has_flags = FileTransfer::of(call.nr, call.args)->flags;
     if (p.homing || has_flags) t.transfer.reset();
     if (p.homing) p.listener->answer(call.notification, -abi::kErestartNoIntr);
     else if (has_flags) go_home_for(t, call.notification, call.nr, call.args, "so long a transfer with flags can't be forwarded in one piece");

@@ -41,11 +41,6 @@ namespace {
 // Replies find their thread without a search of their own: its number is in the call's.
 HomeTid caller_of(uint64_t id) { return HomeTid(static_cast<pid_t>(id & 0x7fffffff)); }
 
-bool row_is_noted(uint32_t nr) {
-    auto row = find_row(nr);
-    return row && row->noted;
-}
-
 // The argument that says most about why a call can't be served: the command of an ioctl, the option of a prctl.
 std::string describe(uint32_t nr, const CallArgs& args) {
     switch (nr) {
@@ -147,7 +142,7 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
     }
     switch (placement.place) {
         case Place::local:
-            if (row_is_noted(nr)) note_sleep(t, nr, args), t.process->knows = guests_.moments().advance();
+            if (row_of(nr).noted) note_sleep(t, nr, args), t.process->knows = guests_.moments().advance();
             t.process->listener->proceed(notification);
             return;
         case Place::cached:

@@ -1,38 +1,14 @@
 // CPU time as a guest is told it: what its deputy has used at home, which home's kernel says, and what the guest has
 // used here.
 #include <sys/syscall.h>
-#include <sys/times.h>
-#include <sys/wait.h>
 
 #include <algorithm>
 
+#include "protocol/base/time_units.h"
 #include "remote/base/debug.h"
 #include "remote/forwarding/time/timekeeper.h"
 
 namespace omx {
-namespace {
-
-constexpr uint64_t kNsPerSecond = 1'000'000'000;
-
-uint64_t to_ns(const timespec& t) {
-    return static_cast<uint64_t>(t.tv_sec) * kNsPerSecond + static_cast<uint64_t>(t.tv_nsec);
-}
-timespec to_timespec(uint64_t ns) {
-    return {static_cast<time_t>(ns / kNsPerSecond), static_cast<long>(ns % kNsPerSecond)};
-}
-
-clock_t ticks(uint64_t us) {
-    return static_cast<clock_t>(us * static_cast<uint64_t>(sysconf(_SC_CLK_TCK)) / 1'000'000);
-}
-
-// waitid tells in its siginfo which child it was, if it has ended.
-struct WaitInfo { int32_t signal, error, code, pid, uid, status, reserved; };
-bool has_ended(const WaitInfo& info) {
-    return info.code == CLD_EXITED || info.code == CLD_KILLED || info.code == CLD_DUMPED;
-}
-
-}  // namespace
-
 uint64_t Timekeeper::restoring_ns(const CpuClock& clock) {
     auto p = guests_.process(clock.pid);
     return p ? p->cpu.restoring_ns : 0;
@@ -59,9 +35,9 @@ bool Timekeeper::knows_cpu_clock(Thread& t, const CallArgs& args, GuestAddr to) 
                  && clock->counts == CpuClock::Counts::precise;
     auto here = known ? used_here(*clock) : std::nullopt;
     if (!here) return false;
-    auto time = to_timespec(p.cpu.home_ns + *here);
+    auto time = as_timespec(p.cpu.home_ns + *here);
     p.memory.through(t.tid);
-    return p.memory.write(to, std::as_bytes(std::span(&time, 1))) == sizeof time;
+    return p.memory.write(to, object_bytes(time)) == sizeof time;
 }
 
 // Home's answer is in the guest's memory; the node's part is added there.
@@ -76,28 +52,13 @@ void Timekeeper::add_cpu_time(Thread& t, const GuestCall& call, int64_t result) 
     };
     switch (call.nr) {
         case SYS_clock_gettime: return add_to_clock(t, call.args);
-        case SYS_getrusage:
-            return change_in<rusage>(memory, call.args[1], [&](rusage& r) {
-                auto who = static_cast<int32_t>(call.args[0]);
-                add_to(r, who == RUSAGE_CHILDREN ? p.cpu.children : own(who == RUSAGE_THREAD ? t.tid : HomeTid()));
-            });
-        case SYS_times:
-            return change_in<tms>(memory, call.args[0], [&](tms& times) {
-                auto use = own(HomeTid());
-                times.tms_utime += ticks(use.user_us), times.tms_stime += ticks(use.system_us);
-                times.tms_cutime += ticks(p.cpu.children.user_us), times.tms_cstime += ticks(p.cpu.children.system_us);
-            });
-        case SYS_wait4: {
-            int status = 0;
-            change_in<int>(memory, call.args[1], [&](int& s) { status = s; });
-            if (WIFSTOPPED(status) || WIFCONTINUED(status)) return;
-            return add_use_of_child(p, HomePid(static_cast<pid_t>(result)), call.args[3], true);
-        }
-        case SYS_waitid:
-            return change_in<WaitInfo>(memory, call.args[2], [&](WaitInfo& info) {
-                if (has_ended(info)) add_use_of_child(p, HomePid(info.pid), call.args[4], !(call.args[3] & WNOWAIT));
-            });
-        default: return;
+    case SYS_getrusage: {
+        auto who = static_cast<int32_t>(call.args[0]);
+        return add_to_rusage(memory, call.args[1], who == RUSAGE_CHILDREN ? p.cpu.children : own(who == RUSAGE_THREAD ? t.tid : HomeTid()));
+    }
+    case SYS_times: return add_to_times(memory, call.args[0], own(HomeTid()), p.cpu.children);
+    default:
+        if (auto child = EndedChild::of(call.nr, call.args, result, memory)) add_use_of_child(p, *child);
     }
 }
 
@@ -107,20 +68,21 @@ void Timekeeper::add_to_clock(Thread& t, const CallArgs& args) {
     if (!clock) return;
     auto here = used_here(*clock);
     change_in<timespec>(p.memory, args[1], [&](timespec& time) {
-        if (auto whose = clock->tid.value ? guests_.thread(clock->tid) : nullptr) whose->home_cpu_ns = to_ns(time);
-        if (clock->pid == p.pid && !clock->tid.value) p.cpu.home_ns = to_ns(time), p.cpu.home_at_call = p.cpu.calls;
-        if (here) time = to_timespec(to_ns(time) + *here);
+        auto at_home = static_cast<uint64_t>(in_ns(time));
+        if (auto whose = clock->tid.value ? guests_.thread(clock->tid) : nullptr) whose->home_cpu_ns = at_home;
+        if (clock->pid == p.pid && !clock->tid.value) p.cpu.home_ns = at_home, p.cpu.home_at_call = p.cpu.calls;
+        if (here) time = as_timespec(at_home + *here);
     });
 }
 
 // A child that ended here has been waited for at home.
-void Timekeeper::add_use_of_child(Process& parent, HomePid child, uint64_t usage, bool reaped) {
-    auto ended = ended_use_.find(child);
+void Timekeeper::add_use_of_child(Process& parent, const EndedChild& child) {
+    auto ended = ended_use_.find(HomePid(child.id));
     if (ended == ended_use_.end() || parent.container) return;        // A home that sends containers adds this itself.
     auto use = ended->second.own;
     use.add(ended->second.children);
-    change_in<rusage>(parent.memory, usage, [&](rusage& r) { add_to(r, use); });
-    if (!reaped) return;
+    add_to_rusage(parent.memory, child.usage_at, use);
+    if (!child.is_reaped) return;
     parent.cpu.children.add(use);
     ended_use_.erase(ended);
 }

@@ -10,6 +10,7 @@
 #include <thread>
 
 #include "protocol/base/masks.h"
+#include "protocol/base/time_units.h"
 #include "remote/base/debug.h"
 #include "remote/forwarding/time/timekeeper.h"
 
@@ -25,18 +26,9 @@ uint64_t saturated_ns(const timespec& t) {
     auto seconds = static_cast<uint64_t>(t.tv_sec);
     return seconds >= most / kTimerSecondNs ? most : seconds * kTimerSecondNs + static_cast<uint64_t>(t.tv_nsec);
 }
-timespec timer_timespec(uint64_t ns) {
-    return {static_cast<time_t>(ns / kTimerSecondNs), static_cast<long>(ns % kTimerSecondNs)};
-}
-bool valid(const timespec& t) {
-    return t.tv_sec >= 0 && t.tv_nsec >= 0 && static_cast<uint64_t>(t.tv_nsec) < kTimerSecondNs;
-}
 
 itimerval to_itimerval(const itimerspec& t) {                       // what is left is never nothing
-    auto timeval_of = [](const timespec& s) {
-        auto us = (saturated_ns(s) + 999) / 1000;
-        return timeval{static_cast<time_t>(us / 1'000'000), static_cast<suseconds_t>(us % 1'000'000)};
-    };
+    auto timeval_of = [](const timespec& s) { return as_timeval((saturated_ns(s) + 999) / 1000); };
     return {timeval_of(t.it_interval), timeval_of(t.it_value)};
 }
 itimerspec to_itimerspec(const itimerval& t) {
@@ -50,7 +42,7 @@ itimerspec to_itimerspec(const itimerval& t) {
 
 itimerspec time_left(const CpuTimer& timer, uint64_t now_ns) {
     uint64_t left = !timer.expires_ns ? 0 : *timer.expires_ns > now_ns ? *timer.expires_ns - now_ns : 1;
-    return {timer_timespec(timer.interval_ns), timer_timespec(left)};
+    return {as_timespec(timer.interval_ns), as_timespec(left)};
 }
 
 // SI_TIMER's own fields have no names in siginfo_t for all of them.
@@ -174,7 +166,7 @@ int64_t Timekeeper::set_cpu_timer(Thread& t, CpuTimer& timer, const CallArgs& ar
     itimerspec wanted{};
     if (!args[2]) return -EINVAL;
     if (!read_object(p.memory, args[2], wanted)) return -EFAULT;
-    if (!valid(wanted.it_value) || !valid(wanted.it_interval)) return -EINVAL;
+    if (!is_valid_time(wanted.it_value) || !is_valid_time(wanted.it_interval)) return -EINVAL;
     auto before = time_left(timer, now_ns);
     note_timer_call(t, SYS_timer_settime, args);
     // On the clock that the guest reads, of which home has used its part.
@@ -206,7 +198,7 @@ int64_t Timekeeper::interval_timer_call(Thread& t, uint32_t nr, const CallArgs& 
     itimerval wanted{};                                            // without an address: never, as of old
     if (args[1] && !read_object(p.memory, args[1], wanted)) return -EFAULT;
     auto when = to_itimerspec(wanted);
-    if (!valid(when.it_value) || !valid(when.it_interval)) return -EINVAL;
+    if (!is_valid_time(when.it_value) || !is_valid_time(when.it_interval)) return -EINVAL;
     start_cpu_timer(timer, when, now_ns, std::nullopt);
     return !args[2] || write_object(p.memory, args[2], before) ? 0 : -EFAULT;
 }
@@ -273,7 +265,7 @@ void Timekeeper::take_up_cpu_timers(Process& p, std::span<const CpuTimerState> t
             p.overruns[its.number].reset();
         }
         auto now_ns = read_cpu_clock(timer.clock, restoring_ns(timer.clock)).value_or(0);
-        start_cpu_timer(timer, {timer_timespec(its.interval_ns), timer_timespec(its.left_ns)}, now_ns, std::nullopt);
+        start_cpu_timer(timer, {as_timespec(its.interval_ns), as_timespec(its.left_ns)}, now_ns, std::nullopt);
     }
 }
 

@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "loader/image/thread_state.h"
+#include "loader/tracing/asleep.h"
 #include "remote/forwarding/time/timekeeper.h"
 #include "remote/process/records/homing.h"
 
@@ -14,16 +15,13 @@ using namespace std::chrono;
 // How long it will be is in the registers' struct now; when it began is known to the kernel alone later on.
 void note_sleep(GuestThread& t, uint32_t nr, const CallArgs& args) {
     bool of_clock = nr == SYS_clock_nanosleep;
-    timespec length{};
     t.process->memory.through(t.tid);
     t.sleep.reset();
-    if (!read_object(t.process->memory, args[of_clock ? 2 : 0], length)) return;
-    constexpr int64_t longest = 3'000'000'000;                    // seconds: longer than anybody waits
-    if (length.tv_sec < 0 || length.tv_sec > longest || length.tv_nsec < 0 || length.tv_nsec > 999'999'999) return;
+    auto length = read_time_out(t.process->memory, args[of_clock ? 2 : 0], kEndlessSleep);
+    if (!length) return;
     auto clock = static_cast<int32_t>(args[0]);
     if (of_clock && (clock < 0 || clock == CLOCK_PROCESS_CPUTIME_ID)) return;
-    t.sleep = {t.call_site, args, steady_clock::now() + seconds(length.tv_sec) + nanoseconds(length.tv_nsec),
-               args[of_clock ? 3 : 1]};
+    t.sleep = {t.call_site, args, steady_clock::now() + *length, args[of_clock ? 3 : 1]};
 }
 
 // Futex waits are not trapped, so the scheduler is asked when this one began, just before its thread is stopped.

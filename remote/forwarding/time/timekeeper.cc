@@ -9,6 +9,7 @@
 
 #include "loader/image/thread_state.h"
 #include "protocol/base/kernel_abi.h"
+#include "protocol/base/time_units.h"
 #include "remote/process/records/guest_injector.h"
 #include "remote/process/records/guest_registry.h"
 
@@ -17,7 +18,7 @@ namespace {
 
 // 0 or an errno, as the kernel answers.
 template <class T> int64_t write_to(GuestMemory& memory, uint64_t at, const T& value) {
-    return memory.write(GuestAddr(at), std::as_bytes(std::span(&value, 1))) == sizeof value ? 0 : -EFAULT;
+    return write_object(memory, at, value) ? 0 : -EFAULT;
 }
 
 // Where a wait has its moment, and of which clock.
@@ -95,7 +96,7 @@ std::optional<timespec> Timekeeper::for_this_kernel(Thread& t, clockid_t id, con
     auto clock = guests_.clock_meant_by(t, id);
     if (!clock) return clocks_.in_monotonic(id, moment);
     auto owner = guests_.process(clock->pid);
-    if (!owner || moment.tv_sec < 0 || moment.tv_nsec < 0 || moment.tv_nsec >= kSecondNs) return std::nullopt;
+    if (!owner || !is_valid_time(moment)) return std::nullopt;
     auto whose = clock->tid.value ? guests_.thread(clock->tid) : nullptr;
     auto elsewhere = static_cast<int64_t>(whose ? whose->home_cpu_ns : clock->tid.value ? 0 : owner->cpu.home_ns);
     auto ours = static_cast<int64_t>(restoring_ns(*clock)) - elsewhere;
@@ -110,10 +111,9 @@ void Timekeeper::correct_time_left(Thread& t, const CallArgs& args) {
     if (!t.process->timers_until.contains(static_cast<int32_t>(args[0]))) return;
     itimerspec told{};
     if (!read_object(t.process->memory, args[1], told)) return;
-    int64_t left = told.it_value.tv_sec * kSecondNs + told.it_value.tv_nsec;
+    int64_t left = in_ns(told.it_value);
     if (left == 0) return;                                   // it isn't running
-    auto corrected = moment_of(std::max<int64_t>(left - clocks_.max_lead(), 1));
-    told.it_value = {corrected.seconds, corrected.nanoseconds};
+    told.it_value = as_timespec(static_cast<uint64_t>(std::max<int64_t>(left - clocks_.max_lead(), 1)));
     write_object(t.process->memory, args[1], told);
 }
 

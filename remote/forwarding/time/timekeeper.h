@@ -48,7 +48,7 @@ private:
     uint64_t restoring_ns(const CpuClock&);
     std::optional<uint64_t> used_here(const CpuClock&);
     void add_to_clock(Thread&, const CallArgs&);
-    void add_use_of_child(Process& parent, HomePid child, uint64_t usage, bool reaped);
+    void add_use_of_child(Process& parent, const EndedChild&);
     void keep_cpu_timer(Thread&, const CallArgs&);
     void start_cpu_timer(CpuTimer&, const itimerspec&, uint64_t now_ns, std::optional<uint64_t> since);
     int64_t interval_timer_call(Thread&, uint32_t nr, const CallArgs&);

@@ -7,6 +7,7 @@
 
 #include "loader/image/thread_state.h"
 #include "loader/vdso/rest_call.h"
+#include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal.h"
 #include "remote/process/records/guest.h"
 #include "remote/process/records/guest_injector.h"
@@ -14,29 +15,13 @@
 namespace omx {
 namespace {
 
-bool has_flags_for_all(uint64_t flags, uint64_t needed) {
-    return (flags & (needed | MSG_OOB | MSG_PEEK | MSG_DONTWAIT)) == needed;
-}
-
 // The kernel would have gone on. Where a descriptor does not block, the rest ends with the count so far.
 bool wants_all(const user_regs_struct& regs) {
-    switch (regs.orig_rax) {
-        case SYS_write:
-        case SYS_writev:
-            return true;
-        case SYS_pwritev2:
-            return regs.r10 == ~uint64_t{0};
-        case SYS_sendto:
-            return has_flags_for_all(regs.r10, 0);
-        case SYS_recvfrom:
-            return has_flags_for_all(regs.r10, MSG_WAITALL);
-        case SYS_sendmsg:
-            return has_flags_for_all(regs.rdx, 0);
-        case SYS_recvmsg:
-            return has_flags_for_all(regs.rdx, MSG_WAITALL);
-        default:
-            return false;
-    }
+    auto nr = regs.orig_rax;
+    if (auto file = FileTransfer::of(nr, call_arguments(regs))) return file->writes && !file->offset;
+    if (nr != SYS_sendto && nr != SYS_recvfrom && nr != SYS_sendmsg && nr != SYS_recvmsg) return false;
+    uint64_t needed = row_of(nr).socket_events == POLLIN ? uint64_t{MSG_WAITALL} : 0;
+    return (message_flags_of(nr, call_arguments(regs)) & (needed | MSG_OOB | MSG_PEEK | MSG_DONTWAIT)) == needed;
 }
 
 }  // namespace

@@ -2,42 +2,14 @@
 
 #include <sys/resource.h>
 #include <sys/syscall.h>
-#include <sys/times.h>
-#include <unistd.h>
 
 #include <utility>
 
 #include "loader/image/cpu_timers.h"
+#include "protocol/base/time_units.h"
 #include "remote/base/cpu_time.h"
 
 namespace omx {
-
-namespace {
-constexpr uint64_t kSecondUs = 1'000'000, kNsPerSecond = 1'000'000'000;
-
-void add_to_clock(GuestMemory& memory, uint64_t address, uint64_t us) {
-    change_in<timespec>(memory, address, [&](timespec& time) {
-        auto ns = static_cast<uint64_t>(time.tv_nsec) + us % kSecondUs * 1000;
-        time.tv_sec += static_cast<time_t>(us / kSecondUs + ns / kNsPerSecond);
-        time.tv_nsec = static_cast<long>(ns % kNsPerSecond);
-    });
-}
-
-void add_to_usage(GuestMemory& memory, uint64_t address, uint64_t user_us, uint64_t system_us) {
-    change_in<rusage>(memory, address,
-                      [&](rusage& usage) { add_to(usage, {.user_us = user_us, .system_us = system_us}); });
-}
-
-void add_to_times(GuestMemory& memory, uint64_t address, const CpuTimeUsed& used) {
-    auto ticks = [tick_us = kSecondUs / static_cast<uint64_t>(sysconf(_SC_CLK_TCK))](uint64_t us) {
-        return static_cast<clock_t>(us / tick_us);
-    };
-    change_in<tms>(memory, address, [&](tms& times) {
-        times.tms_utime += ticks(used.user_us), times.tms_stime += ticks(used.system_us);
-        times.tms_cutime += ticks(used.childrens_user_us), times.tms_cstime += ticks(used.childrens_system_us);
-    });
-}
-}  // namespace
 
 bool reads_cpu_time(uint64_t nr, const CallArgs& args) {
     if (nr == SYS_clock_gettime) return cpu_clock(static_cast<int32_t>(args[0]), HomePid(1), HomeTid(1)).has_value();
@@ -83,16 +55,18 @@ void RemoteCpuTime::add_to_answer(HomePid pid, HomeTid caller, uint64_t nr, cons
                                   Clocks clocks, const TaskFinder& find) const {
     auto total = clocks == Clocks::all ? total_.value_or(CpuTimeUsed{}) : CpuTimeUsed{};
     auto which = static_cast<int32_t>(args[0]);
+    CpuUse children{total.childrens_user_us, total.childrens_system_us};
     if (nr == SYS_times) {
-        add_to_times(memory, args[0], total);
-    } else if (nr == SYS_getrusage && which == RUSAGE_CHILDREN) {
-        add_to_usage(memory, args[1], total.childrens_user_us, total.childrens_system_us);
+        add_to_times(memory, args[0], {total.user_us, total.system_us}, children);
     } else if (nr == SYS_getrusage) {
         auto used = which == RUSAGE_THREAD ? of_thread(caller) : total;
-        add_to_usage(memory, args[1], used.user_us, used.system_us);
+        add_to_rusage(memory, args[1], which == RUSAGE_CHILDREN ? children : CpuUse{used.user_us, used.system_us});
     } else if (auto clock = cpu_clock(which, pid, caller, find); clock && (clock->tid.value || clock->pid == pid)) {
         auto used = clock->tid.value ? of_thread(clock->tid) : total;
-        add_to_clock(memory, args[1], used.user_us + (clock->counts == CpuClock::Counts::user ? 0 : used.system_us));
+        auto us = used.user_us + (clock->counts == CpuClock::Counts::user ? 0 : used.system_us);
+        change_in<timespec>(memory, args[1], [&](timespec& time) {
+            time = as_timespec(static_cast<uint64_t>(in_ns(time)) + us * 1000);
+        });
     }
 }
 

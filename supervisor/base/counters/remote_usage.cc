@@ -1,24 +1,16 @@
 #include "supervisor/base/counters/remote_usage.h"
 
 #include <sys/syscall.h>
-#include <sys/times.h>
-#include <sys/wait.h>
 
 #include <algorithm>
 
+#include "protocol/base/time_units.h"
 #include "remote/base/cpu_time.h"
 
 namespace omx {
 namespace {
 
-uint64_t clock_ticks(uint64_t us) { return us * static_cast<uint64_t>(sysconf(_SC_CLK_TCK)) / 1'000'000; }
-
-void add_to_rusage(GuestMemory& memory, uint64_t address, const NodeUsage& used) {
-    if (used.is_empty()) return;
-    change_in<rusage>(memory, address, [&](rusage& usage) {
-        add_to(usage, {used.user_us, used.system_us, static_cast<int64_t>(used.peak_kib)});
-    });
-}
+CpuUse as_cpu_use(const NodeUsage& used) { return {used.user_us, used.system_us, static_cast<int64_t>(used.peak_kib)}; }
 
 // `at` is in front of the number, and behind it afterwards.
 void change_number(std::string& text, size_t& at, const std::function<std::string(uint64_t)>& change) {
@@ -61,37 +53,22 @@ const NodeUsage& RemoteUsage::children(const IsGone& is_gone) {
     return waited_;
 }
 
-void RemoteUsage::add_child_to_answer(pid_t seen_id, uint64_t address, bool is_reaped, GuestMemory& memory) {
-    auto child = std::ranges::find(unwaited_, seen_id, &Child::seen_id);
-    if (child == unwaited_.end()) return;
-    add_to_rusage(memory, address, child->used);
-    if (!is_reaped) return;
-    waited_.add(child->used);
-    unwaited_.erase(child);
-}
-
 void RemoteUsage::add_to_answer(uint64_t nr, const CallArgs& args, int64_t result, GuestMemory& memory,
                                 const IsGone& is_gone) {
-    struct WaitInfo {
-        int32_t signal, error, code, padding, pid;
-    };
-    if (nr == SYS_wait4) {
-        auto status = read_at<int>(memory, args[1]).value_or(0);
-        if (WIFEXITED(status) || WIFSIGNALED(status))
-            add_child_to_answer(static_cast<pid_t>(result), args[3], true, memory);
-    } else if (nr == SYS_waitid) {
-        auto info = read_at<WaitInfo>(memory, args[2]).value_or(WaitInfo());
-        if (info.code == CLD_EXITED || info.code == CLD_KILLED || info.code == CLD_DUMPED)
-            add_child_to_answer(info.pid, args[4], !(args[3] & WNOWAIT), memory);
-    } else if (nr == SYS_getrusage) {
-        bool is_of_children = static_cast<int32_t>(args[0]) == RUSAGE_CHILDREN;
-        add_to_rusage(memory, args[1], is_of_children ? children(is_gone) : NodeUsage{.peak_kib = peak_kib_});
-    } else if (auto times = nr == SYS_times ? read_at<tms>(memory, args[0]) : std::nullopt) {
-        const auto& used = children(is_gone);
-        times->tms_cutime += static_cast<clock_t>(clock_ticks(used.user_us));
-        times->tms_cstime += static_cast<clock_t>(clock_ticks(used.system_us));
-        write_object(memory, args[0], *times);
+    if (nr == SYS_times) return add_to_times(memory, args[0], {}, as_cpu_use(children(is_gone)));
+    if (nr == SYS_getrusage) {
+        auto used =
+            static_cast<int32_t>(args[0]) == RUSAGE_CHILDREN ? children(is_gone) : NodeUsage{.peak_kib = peak_kib_};
+        if (!used.is_empty()) add_to_rusage(memory, args[1], as_cpu_use(used));
+        return;
     }
+    auto ended = EndedChild::of(nr, args, result, memory);
+    auto child = ended ? std::ranges::find(unwaited_, ended->id, &Child::seen_id) : unwaited_.end();
+    if (!ended || child == unwaited_.end()) return;
+    add_to_rusage(memory, ended->usage_at, as_cpu_use(child->used));
+    if (!ended->is_reaped) return;
+    waited_.add(child->used);
+    unwaited_.erase(child);
 }
 
 std::string with_remote_usage(ProcFile file, std::string text, const NodeUsage& own, const NodeUsage& children) {
@@ -105,7 +82,7 @@ std::string with_remote_usage(ProcFile file, std::string text, const NodeUsage& 
     for (int spaces = 0; spaces <= kFieldsBeforeTimes && at != std::string::npos; spaces++) at = text.find(' ', at + 1);
     for (auto us : {own.user_us, own.system_us, children.user_us, children.system_us})
         if (at < text.size())
-            change_number(text, ++at, [us](uint64_t ticks) { return std::to_string(ticks + clock_ticks(us)); });
+            change_number(text, ++at, [us](uint64_t ticks) { return std::to_string(ticks + us / us_per_tick()); });
     return text;
 }
 

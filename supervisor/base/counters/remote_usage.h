@@ -44,7 +44,6 @@ private:
         pid_t seen_id;
         NodeUsage used;
     };
-    void add_child_to_answer(pid_t seen_id, uint64_t address, bool is_reaped, GuestMemory&);
 
     std::vector<Child> unwaited_;
     NodeUsage waited_;

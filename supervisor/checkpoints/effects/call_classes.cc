@@ -115,23 +115,16 @@ CallClass by_arguments(uint32_t nr, const CallArgs& args) {
 }  // namespace
 
 CallClass class_of(uint32_t nr, const CallArgs& args) {
+    if (auto transfer = FileTransfer::of(nr, args); transfer && nr != SYS_preadv2 && nr != SYS_pwritev2) {
+        if (transfer->writes) return writes;
+        return transfer->offset ? reads_at : reads;
+    }
     switch (nr) {
-        case SYS_read:
-        case SYS_readv:
-            return reads;
-        case SYS_pread64:
-        case SYS_preadv:
-            return reads_at;
         case SYS_lseek:
             return args[1] == 0 && args[2] == SEEK_CUR ? repeatable : seeks;
         case SYS_getdents:
         case SYS_getdents64:
             return seeks;
-        case SYS_write:
-        case SYS_writev:
-        case SYS_pwrite64:
-        case SYS_pwritev:
-            return writes;
         case SYS_close:
             return closes;
         case SYS_dup:

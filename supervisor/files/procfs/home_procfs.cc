@@ -17,6 +17,7 @@
 #include "loader/os/process_locks.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/heap_arena.h"
+#include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/trace.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/counters/stats.h"
@@ -32,20 +33,6 @@
 namespace omx {
 
 namespace {
-
-// Where the call says that it wants to read or write, if it does.
-std::optional<uint64_t> offset_of(uint32_t nr, const CallArgs& args) {
-    switch (nr) {
-        case SYS_pread64:
-        case SYS_pwrite64:
-        case SYS_preadv:
-            return args[3];
-        case SYS_preadv2:
-            return args[3] == ~uint64_t{0} ? std::nullopt : std::optional(args[3]);
-        default:
-            return std::nullopt;
-    }
-}
 
 // (Nobody writes memory from a vector by a file.)
 bool is_write(uint32_t nr) { return nr == SYS_write || nr == SYS_pwrite64; }
@@ -188,13 +175,13 @@ bool HomeProcfs::makes_content_of(const ProcPath& path) {
 // False: nothing has happened, it is a call like any other.
 bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& from, View body, int file) {
     bool write = is_write(head.nr);
-    bool flagged = head.nr == SYS_preadv2 && head.args[5];         // which no file of /proc takes
-    if (flagged) return false;
+    auto transfer = FileTransfer::of(head.nr, head.args);
+    if (!transfer || transfer->flags) return false;                // No file of /proc takes any.
     bool is_dead = t.process->state.is_guest_gone();
     auto path = is_dead || session_.is_up() ? subject_of(file, t.tid, t.process->ids) : std::nullopt;
     if (!path || (write && is_text(path->file)) || (!write && path->file == ProcFile::clear_refs)) return false;
     if (int mode = fcntl(file, F_GETFL); mode & O_PATH || (mode & O_ACCMODE) == (write ? O_RDONLY : O_WRONLY)) return false;
-    uint64_t offset = offset_of(head.nr, head.args).value_or(static_cast<uint64_t>(lseek(file, 0, SEEK_CUR)));
+    uint64_t offset = transfer->offset.value_or(static_cast<uint64_t>(lseek(file, 0, SEEK_CUR)));
     struct stat st{};
     fstat(file, &st);
     auto number = static_cast<int>(head.args[0]);
@@ -204,7 +191,7 @@ bool HomeProcfs::run_on_proc(Thread& t, const CallHead& head, const CallOrigin& 
     if (has_seen_file_servers() && path->file != ProcFile::status && read_unless_locked(path->task, "stat").empty()) return false;
     ActiveCall active{.from = from, .since = std::chrono::steady_clock::now()};
     auto& proc = active.proc.emplace();
-    proc.path = *path, proc.write = write, proc.offset = offset_of(head.nr, head.args);
+    proc.path = *path, proc.write = write, proc.offset = transfer->offset;
     proc.arena = std::make_unique<HeapArena>();
     auto call = decode_call(body, *proc.arena);
     if (!call) return session_.link_lost(call.error()), true;

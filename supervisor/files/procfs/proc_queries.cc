@@ -3,6 +3,7 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
+#include "protocol/base/time_units.h"
 #include "supervisor/files/procfs/home_procfs.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/process/records/process_table.h"
@@ -49,8 +50,7 @@ void ProcQueries::ask_cpu_time(HomePid pid, std::function<void(double)> on_answe
     auto on_text = [answer = std::move(on_answer)](std::optional<std::string> text) {
         if (!text) return;
         TaskStat stat(std::move(*text));
-        answer(static_cast<double>(stat[TaskStat::user] + stat[TaskStat::system]) /
-               static_cast<double>(sysconf(_SC_CLK_TCK)));
+        answer(ticks_in_seconds(stat[TaskStat::user] + stat[TaskStat::system]));
     };
     ask({.task = HomeTid(pid.value), .file = ProcFile::stat}, false, std::move(on_text));
 }

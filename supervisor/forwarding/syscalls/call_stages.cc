@@ -382,10 +382,8 @@ CallVerdict SyscallServer::run_special_call(IncomingCall& call) {
 
 // A file in /proc may describe a guest, and then its text is made with the node's help.
 CallVerdict SyscallServer::serve_proc_file(IncomingCall& call) {
-    constexpr std::array<uint32_t, 9> kTransfers{SYS_read,  SYS_pread64,  SYS_readv,  SYS_preadv, SYS_preadv2,
-                                                 SYS_write, SYS_pwrite64, SYS_writev, SYS_pwritev};
     auto& [t, head, from, body, reads_file] = call;
-    if (std::ranges::find(kTransfers, head.nr) == kTransfers.end()) return verdict::Pass{};
+    if (!row_of(head.nr).transfers || head.nr == SYS_pwritev2) return verdict::Pass{};
     const auto file = get_descriptor(t.process->pidfd.get(), t.process->pid, static_cast<int>(head.args[0]));
     struct stat facts{};
     if (!file || !cached_stat(file.get(), facts) || !S_ISREG(facts.st_mode)) return verdict::Pass{};

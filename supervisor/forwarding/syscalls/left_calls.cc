@@ -103,11 +103,9 @@ void leave_call(DeputyThread& t) {
 
 // Its new time-out, if it has one in a register: which one, and what remains.
 std::optional<TimeLeft> time_left_of(const ActiveCall& active, uint16_t restart) {
-    auto nr = active.call.nr;
-    bool waits = nr == SYS_poll || nr == SYS_epoll_wait || nr == SYS_epoll_pwait;
-    unsigned at = nr == SYS_poll ? 2 : 3;
+    auto [kind, at, error] = row_of(active.call.nr).time_out;
     auto timeout = std::chrono::milliseconds(static_cast<int32_t>(active.call.guest[at]));
-    if (!waits || !restart || timeout.count() <= 0) return std::nullopt;
+    if (kind != TimeOutArg::milliseconds || !restart || timeout.count() <= 0) return std::nullopt;
     auto spent = std::chrono::steady_clock::now() - active.since;
     auto left = std::chrono::ceil<std::chrono::milliseconds>(timeout - spent);
     return TimeLeft{at, static_cast<uint64_t>(std::max<int64_t>(0, left.count()))};

@@ -30,16 +30,8 @@ constexpr size_t kLongWriteBytes = 16 << 10;           // a shorter one is as fa
 
 // What a call on a descriptor waits for; 0: it is none that does, or it doesn't want to.
 short waits_for(uint32_t nr, const CallArgs& args) {
-    auto unless = [](uint64_t flags, short events) { return flags & MSG_DONTWAIT ? short{0} : events; };
-    switch (nr) {
-        case SYS_read: case SYS_readv: case SYS_accept: case SYS_accept4: return POLLIN;
-        case SYS_write: case SYS_writev: return POLLOUT;
-        case SYS_recvfrom: return unless(args[3], POLLIN);
-        case SYS_recvmsg: return unless(args[2], POLLIN);
-        case SYS_sendto: return unless(args[3], POLLOUT);
-        case SYS_sendmsg: return unless(args[2], POLLOUT);
-        default: return 0;
-    }
+    bool is_plain = nr != SYS_connect && nr != SYS_sendfile && nr != SYS_pwritev2 && nr != SYS_sendmmsg && nr != SYS_recvmmsg;
+    return is_plain && !(message_flags_of(nr, args) & MSG_DONTWAIT) ? row_of(nr).socket_events : short{0};
 }
 
 // Children, and none of them has anything to tell.

@@ -15,36 +15,8 @@ namespace {
 
 bool takes_lowest_number(const CallHead& call) {
     auto command = static_cast<uint32_t>(call.args[1]);
-    switch (call.nr) {
-        case SYS_fcntl:
-            return command == F_DUPFD || command == F_DUPFD_CLOEXEC;
-        case SYS_open:
-        case SYS_openat:
-        case SYS_openat2:
-        case SYS_open_by_handle_at:
-        case SYS_creat:
-        case SYS_dup:
-        case SYS_pipe:
-        case SYS_pipe2:
-        case SYS_socket:
-        case SYS_socketpair:
-        case SYS_accept:
-        case SYS_accept4:
-        case SYS_epoll_create:
-        case SYS_epoll_create1:
-        case SYS_eventfd:
-        case SYS_eventfd2:
-        case SYS_timerfd_create:
-        case SYS_inotify_init:
-        case SYS_inotify_init1:
-        case SYS_memfd_create:
-        case SYS_mq_open:
-        case SYS_pidfd_open:
-        case SYS_pidfd_getfd:
-            return true;
-        default:
-            return false;
-    }
+    if (call.nr == SYS_fcntl) return command == F_DUPFD || command == F_DUPFD_CLOEXEC;
+    return row_of(call.nr).descriptors == TableChange::lowest_free_is_taken;
 }
 
 }  // namespace

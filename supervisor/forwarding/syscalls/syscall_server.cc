@@ -33,7 +33,6 @@
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/links/node/scheduling_sync.h"
 #include "supervisor/process/blocked_calls/guarded_rest.h"
-#include "supervisor/process/blocked_calls/socket_waits.h"
 #include "loader/os/local_files.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
@@ -95,7 +94,7 @@ CallVerdict SyscallServer::run_in_deputy(IncomingCall& incoming) {
     ops.insert(ops.begin(), done.begin(), done.end());
     active.guest_op = static_cast<unsigned>(ops.size());
     ops.push_back(op(head.nr, active.call.deputy, OMX_OP_GUEST_CALL));
-    if (is_marked_as_rest(head.args[0]) && may_wait_at_socket(head.nr))
+    if (is_marked_as_rest(head.args[0]) && row_of(head.nr).socket_events)
         ops.back().flags |= flag_to_poll_first(events_before_rest(t.process->pid, head.nr, head.args[0]));
     ops.insert(ops.end(), active.arena->after.begin(), active.arena->after.end());
     bool stops = stops_its_caller(head.nr) || is_migrating(t);

@@ -85,7 +85,6 @@ private:
     Clock::time_point clocks_told_ = Clock::now();
     UniqueFd clock_set_;  // Readable when CLOCK_REALTIME has been set.
     uint64_t last_query_ = 0;
-    Bytes scratch_;
 };
 
 }  // namespace omx

@@ -5,6 +5,7 @@
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "loader/tracing/asleep.h"
+#include "protocol/syscalls/judges.h"
 #include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/process/blocked_calls/socket_waits.h"
@@ -21,28 +22,15 @@ bool sends_only_descriptors(const msghdr& message, GuestMemory& memory) {
 }
 
 bool is_indivisible(HomePid pid, HomeTid tid, const BlockedCall& call) {
-    const auto& args = call.args;
-    auto is_bound_message = [&] {
-        TraceeMemory memory(tid);
-        return !divisible_message(static_cast<uint64_t>(call.nr), args, memory) &&
-               is_whole_stream(pid, static_cast<int>(args[0]));
-    };
-    switch (call.nr) {
-        case SYS_sendmsg:
-            return is_bound_message();
-        case SYS_recvmsg:
-            return args[2] & MSG_WAITALL && is_bound_message();
-        case SYS_sendto:
-            return args[3] & MSG_OOB;
-        case SYS_recvfrom:
-            return args[3] & MSG_WAITALL && args[3] & MSG_PEEK;
-        case SYS_sendmmsg:
-            return true;
-        case SYS_recvmmsg:
-            return args[3] & MSG_WAITALL || (static_cast<uint32_t>(args[2]) > 1 && !(args[3] & MSG_WAITFORONE));
-        default:
-            return false;
-    }
+    auto nr = static_cast<uint64_t>(call.nr);
+    auto flags = message_flags_of(nr, call.args);
+    if (nr == SYS_sendto) return flags & MSG_OOB;
+    if (nr == SYS_recvfrom) return flags & MSG_WAITALL && flags & MSG_PEEK;
+    if (nr == SYS_recvmmsg)
+        return flags & MSG_WAITALL || (static_cast<uint32_t>(call.args[2]) > 1 && !(flags & MSG_WAITFORONE));
+    if (nr != SYS_sendmsg && !(nr == SYS_recvmsg && flags & MSG_WAITALL)) return nr == SYS_sendmmsg;
+    TraceeMemory memory(tid);
+    return !divisible_message(nr, call.args, memory) && is_whole_stream(pid, static_cast<int>(call.args[0]));
 }
 }  // namespace
 

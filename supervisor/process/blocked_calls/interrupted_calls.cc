@@ -40,11 +40,9 @@ uint64_t less(uint64_t timeout_ms, const Waited& waited) {
 // The kernel has written what is left to where the program wants to know it, if it does.
 void note_sleep(ThreadState& s, GuestMemory& memory, uint64_t given, uint64_t rest, const Waited& waited) {
     if (rest == given) return;                     // it sleeps on with just that
-    timespec time{};
-    if (memory.read(GuestAddr(rest ? rest : given), std::as_writable_bytes(std::span(&time, 1))) != sizeof time) return;
-    constexpr int64_t longest = 3'000'000'000;     // seconds
-    if (time.tv_sec < 0 || time.tv_sec > longest) return;
-    auto left = seconds(time.tv_sec) + nanoseconds(time.tv_nsec);
+    auto length = read_time_out(memory, rest ? rest : given, kEndlessSleep);
+    if (!length) return;
+    auto left = *length;
     if (!rest) left -= waited().value_or(nanoseconds(0));
     s.sleep_ns = static_cast<uint64_t>(std::max<int64_t>(1, left.count()));
     s.sleep_rest = rest;
@@ -59,12 +57,10 @@ struct TimeOut {
 
 // nullopt: the kernel makes the call again by itself, or it is no wait.
 std::optional<TimeOut> time_out_of(uint64_t nr) {
-    constexpr auto r10 = &user_regs_struct::r10, rdx = &user_regs_struct::rdx;
+    auto [kind, argument, error] = row_of(nr).time_out;
+    if (kind == TimeOutArg::constant || (kind == TimeOutArg::milliseconds && nr != SYS_poll))
+        return TimeOut{argument == 2 ? &user_regs_struct::rdx : &user_regs_struct::r10, kind == TimeOutArg::constant, -error};
     switch (nr) {
-        case SYS_epoll_wait: case SYS_epoll_pwait: return TimeOut{r10, false, 0};
-        case SYS_epoll_pwait2: return TimeOut{r10, true, 0};
-        case SYS_semtimedop: return TimeOut{r10, true, -EAGAIN};
-        case SYS_rt_sigtimedwait: return TimeOut{rdx, true, -EAGAIN};
         case SYS_io_getevents: return TimeOut{&user_regs_struct::r8, true, 0};
         case SYS_io_uring_enter: return TimeOut{&user_regs_struct::r8, true, -ETIME};
         case SYS_semop: return TimeOut{nullptr, false, 0};
@@ -81,15 +77,11 @@ uint64_t time_out_of_ring(const user_regs_struct& r, GuestMemory& memory) {
 
 // nullopt: for ever, or longer than anybody waits.
 std::optional<nanoseconds> time_given(const TimeOut& limit, const user_regs_struct& r, GuestMemory& memory) {
-    constexpr int64_t longest = 1'000'000'000;     // seconds
     if (!limit.where) return std::nullopt;
     auto value = r.orig_rax == SYS_io_uring_enter ? time_out_of_ring(r, memory) : r.*limit.where;
     auto ms = static_cast<int32_t>(value);
     if (!limit.in_memory) return ms < 0 ? std::nullopt : std::optional<nanoseconds>(milliseconds(ms));
-    timespec time{};
-    if (!value || !read_object(memory, value, time)) return std::nullopt;
-    if (time.tv_sec < 0 || time.tv_sec > longest) return std::nullopt;
-    return seconds(time.tv_sec) + nanoseconds(time.tv_nsec);
+    return read_time_out(memory, value, kEndlessWait);
 }
 
 }  // namespace
@@ -149,14 +141,10 @@ bool may_enter_again(HomeTid tid, user_regs_struct r) {
     put_back_in_call(r, memory);
     auto code = -static_cast<int64_t>(r.rax);
     if (static_cast<int64_t>(r.orig_rax) < 0 || !begins_again(code) || code == abi::kErestartNoIntr) return false;
-    switch (r.orig_rax) {
-        case SYS_write: case SYS_writev: case SYS_sendto: case SYS_sendmsg: case SYS_sendmmsg: case SYS_sendfile: case SYS_splice:
-        case SYS_recvmmsg: return false;
-        case SYS_recvfrom: if (r.r10 & MSG_WAITALL) return false; break;
-        case SYS_recvmsg: if (r.rdx & MSG_WAITALL) return false; break;
-        default: break;
-    }
-    return !time_out_of(r.orig_rax) && !socket_wait(tid, r.orig_rax, r.rdi);
+    auto nr = r.orig_rax;
+    bool sends = row_of(nr).socket_events == POLLOUT && nr != SYS_connect && nr != SYS_pwritev2;
+    if (sends || nr == SYS_splice || nr == SYS_recvmmsg || message_flags_of(nr, call_arguments(r)) & MSG_WAITALL) return false;
+    return !time_out_of(nr) && !socket_wait(tid, nr, r.rdi);
 }
 
 Result<uint16_t> put_in_front_of_call(ThreadState& s, GuestMemory& memory, const Waited& waited) {

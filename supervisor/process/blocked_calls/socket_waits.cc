@@ -12,28 +12,14 @@
 
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
+#include "protocol/syscalls/table.h"
 
 namespace omx {
 
-namespace {
-// Which of its two time-outs counts. 0: none.
-int option_for(uint64_t nr) {
-    switch (nr) {
-        case SYS_read: case SYS_readv: case SYS_recvfrom: case SYS_recvmsg: case SYS_recvmmsg: case SYS_accept:
-        case SYS_accept4: return SO_RCVTIMEO;
-        case SYS_write: case SYS_writev: case SYS_sendto: case SYS_sendmsg: case SYS_sendmmsg: case SYS_connect:
-        case SYS_pwritev2: case SYS_sendfile:
-            return SO_SNDTIMEO;
-        default: return 0;
-    }
-}
-}  // namespace
-
-bool may_wait_at_socket(uint64_t nr) { return option_for(nr) != 0; }
-
 std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) {
-    int option = option_for(nr);
-    if (!option) return std::nullopt;
+    short events = row_of(nr).socket_events;
+    if (!events) return std::nullopt;
+    int option = events == POLLIN ? SO_RCVTIMEO : SO_SNDTIMEO;
     auto process = TaskStatus(tid).number("Tgid").value_or(tid.value);
     auto file = get_descriptor(HomeTid(static_cast<pid_t>(process)), static_cast<int>(first));
     timeval limit{};
@@ -42,8 +28,7 @@ std::optional<SocketWait> socket_wait(HomeTid tid, uint64_t nr, uint64_t first) 
     constexpr time_t kThirtyYears = 1'000'000'000;                  // more may be set than nanoseconds can count
     auto longest = std::chrono::seconds(std::min(limit.tv_sec, kThirtyYears)) + std::chrono::microseconds(limit.tv_usec);
     if (longest.count() == 0) return std::nullopt;
-    return SocketWait{longest, nr == SYS_connect ? EINPROGRESS : EAGAIN, static_cast<short>(option == SO_RCVTIMEO ? POLLIN : POLLOUT),
-                      !(fcntl(file.get(), F_GETFL) & O_NONBLOCK)};
+    return SocketWait{longest, nr == SYS_connect ? EINPROGRESS : EAGAIN, events, !(fcntl(file.get(), F_GETFL) & O_NONBLOCK)};
 }
 
 int socket_option(int fd, int name) {

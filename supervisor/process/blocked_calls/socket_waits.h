@@ -14,7 +14,6 @@ struct SocketWait {
     short events = 0;                        // POLLIN or POLLOUT
     bool blocks = true;                      // false with O_NONBLOCK
 };
-bool may_wait_at_socket(uint64_t nr);
 // Of a thread's call with that first argument. nullopt: it doesn't wait at a socket, or for ever.
 std::optional<SocketWait> socket_wait(HomeTid, uint64_t nr, uint64_t first);
 

@@ -12,6 +12,7 @@
 
 #include "loader/os/access_time.h"
 #include "loader/os/cpu_usage.h"
+#include "protocol/base/time_units.h"
 #include "supervisor/saving/file/file_digests.h"
 
 namespace omx {
@@ -23,8 +24,6 @@ constexpr uint64_t kMostBytesOfOne = 1 << 20, kMostBytesRead = 64 << 20;
 // A time stamp may be coarse, or come from a server's clock.
 constexpr int64_t kStampSlackNs = 2'000'000'000;
 constexpr std::string_view kCommonTemporary = "/tmp";
-
-int64_t in_ns(const statx_timestamp& time) { return time.tv_sec * 1'000'000'000 + time.tv_nsec; }
 
 // A directory may be the mount point of a server that does not answer.
 bool get_facts(int directory, const char* name, bool may_ask_server, struct statx& facts) {

@@ -8,6 +8,7 @@
 #include <xxhash.h>
 
 #include "protocol/base/file_systems.h"
+#include "protocol/base/time_units.h"
 #include "protocol/base/unique_fd.h"
 
 namespace omx {
@@ -21,8 +22,7 @@ Result<ChangeStamp> change_stamp_of(int fd) {
     struct stat file{};
     if (fstat(fd, &file) < 0) return fail(std::strerror(errno));
     if (!S_ISREG(file.st_mode)) return fail("it is not a regular file");
-    auto ns = [](const timespec& time) { return time.tv_sec * 1'000'000'000 + time.tv_nsec; };
-    return ChangeStamp{file.st_ino, static_cast<uint64_t>(file.st_size), ns(file.st_mtim), ns(file.st_ctim),
+    return ChangeStamp{file.st_ino, static_cast<uint64_t>(file.st_size), in_ns(file.st_mtim), in_ns(file.st_ctim),
                        has_distinct_ctime(file, file_system_of(fd))};
 }
 
