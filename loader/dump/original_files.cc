@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <ctime>
@@ -14,6 +13,7 @@
 #include "loader/os/access_time.h"
 #include "loader/os/local_files.h"
 #include "protocol/base/file_systems.h"
+#include "protocol/base/pidfd.h"
 
 namespace omx {
 namespace {
@@ -79,7 +79,7 @@ template <class Accepts>
 UniqueFd OriginalFiles::find(const std::string& name, Accepts accepts) {
     if (!descriptors_) descriptors_ = descriptors_by_name(through_);
     for (auto [at, end] = descriptors_->equal_range(name); at != end; ++at) {
-        if (!pidfd_) pidfd_.reset(static_cast<int>(syscall(SYS_pidfd_open, pid_.value, 0)));
+        if (!pidfd_) pidfd_ = open_pidfd(pid_.value);
         auto copy = get_descriptor(pidfd_.get(), through_, at->second);
         if (!copy || is_path_only(copy.get()) || access_mode(copy.get()) == O_WRONLY) continue;
         if (accepts(copy.get())) return copy;

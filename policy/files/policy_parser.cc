@@ -6,7 +6,6 @@
 
 #include <csignal>
 
-#include "protocol/base/bytes.h"
 #include "protocol/base/child_process.h"
 
 namespace omx {

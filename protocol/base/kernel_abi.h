@@ -34,11 +34,6 @@ struct ProcmapQuery {
 static_assert(sizeof(ProcmapQuery) == 104);
 constexpr unsigned long kProcmapQuery = _IOWR('f', 17, ProcmapQuery);
 constexpr uint64_t kProcmapVmaWritable = 2;
-constexpr uint64_t kProcmapVmaShared = 8;
-
-// clone(2) flags that older headers lack.
-constexpr uint64_t kCloneClearSighand = 1ull << 32;      // 5.5, clone3 only
-constexpr uint64_t kCloneIntoCgroup = 1ull << 33;        // 5.7, clone3 only
 
 // struct clone_args (5.3), as far as we understand it: more bytes that are not zero mean flags we don't know.
 struct CloneArgs {

@@ -6,16 +6,11 @@
 
 #include <ctime>
 
+#include "protocol/base/clocks.h"
 #include "protocol/base/monotonic.h"
 
 namespace omx {
 namespace {
-
-double thread_cpu_seconds() {
-    timespec time{};
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
-    return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_nsec) / 1e9;
-}
 
 std::optional<NetworkSample> sample_network(int socket) {
     tcp_info info{};
@@ -36,9 +31,9 @@ void LinkCompression::note_sent(int socket, size_t bytes, bool is_full) {
 View LinkCompression::pack(FrameType type, View head, View tail) {
     size_t bytes = head.size() + tail.size();
     if (!is_compressible(type, bytes) || !policy_.should_try(bytes)) return {};
-    double start = thread_cpu_seconds();
+    double start = as_seconds(thread_cpu_time());
     auto packed = codec_.pack(type, head, tail);
-    policy_.note_try(packed.empty() ? 0 : bytes - packed.size(), thread_cpu_seconds() - start);
+    policy_.note_try(packed.empty() ? 0 : bytes - packed.size(), as_seconds(thread_cpu_time()) - start);
     return packed;
 }
 

@@ -12,7 +12,6 @@
 #include <utility>
 
 #include "protocol/base/after_bug.h"
-#include "protocol/base/result.h"
 #include "protocol/migration/migration_state.h"
 #include "protocol/migration/process_activity.h"
 #include "protocol/syscalls/table.h"

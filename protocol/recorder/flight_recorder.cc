@@ -8,6 +8,7 @@
 #include <ctime>
 #include <new>
 
+#include "protocol/base/clocks.h"
 #include "protocol/wire/frames.h"
 
 namespace omx {
@@ -49,9 +50,7 @@ void share_flight_recorder() {
 }
 
 void record_event(FlightEvent event, pid_t id, uint32_t detail) {
-    timespec now{};
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    const FlightEntry entry{now.tv_sec * 1'000'000'000 + now.tv_nsec, id, static_cast<uint16_t>(detail), event};
+    const FlightEntry entry{read_clock(CLOCK_MONOTONIC).count(), id, static_cast<uint16_t>(detail), event};
     recorder->add(entry);
     if (observe_event) observe_event(entry);
 }

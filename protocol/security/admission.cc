@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <cctype>
 
-#include "protocol/security/hex.h"
-
 namespace omx {
 
 namespace {

@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <random>
 
-#include "protocol/security/hex.h"
-
 namespace omx {
 
 namespace {

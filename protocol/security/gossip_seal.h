@@ -4,8 +4,8 @@
 #include <functional>
 #include <map>
 
-#include "protocol/cluster/udp_address.h"
 #include "protocol/security/admission.h"
+#include "protocol/transport/udp_address.h"
 
 namespace omx {
 

@@ -104,17 +104,16 @@ Result<std::unique_ptr<Channel>> open_vouched_link(UniqueFd socket, uid_t servic
     auto deadline = deadline_in(std::chrono::milliseconds(timeout_ms));
     auto key = SigningKey::generate();
     auto context = key ? TlsContext::with_key(*key, nullptr) : std::unexpected(key.error());
-    auto gate = shake_hands(std::move(socket), context, kForUser, deadline);
-    auto peer = gate ? (*gate)->peer() : std::unexpected(gate.error());
-    if (!peer) return std::unexpected(peer.error());
-    auto binding = (*gate)->export_secret(TlsChannel::Export::voucher_binding);
-    auto answer = binding ? ask_for_voucher(service, {*binding, peer->key}) : std::unexpected(binding.error());
+    auto gate = OMX_VALUE(shake_hands(std::move(socket), context, kForUser, deadline));
+    auto peer = OMX_VALUE(gate->peer());
+    auto binding = gate->export_secret(TlsChannel::Export::voucher_binding);
+    auto answer = binding ? ask_for_voucher(service, {*binding, peer.key}) : std::unexpected(binding.error());
     if (!answer) return fail("can't be used: " + answer.error().what);
-    std::vector<Revocation> revocations(answer->node_is_revoked, Revocation{peer->key});
-    auto admission = peer->admitted_by(answer->cluster, revocations);
+    std::vector<Revocation> revocations(answer->node_is_revoked, Revocation{peer.key});
+    auto admission = peer.admitted_by(answer->cluster, revocations);
     if (!admission) return std::unexpected(admission.error());
-    OMX_TRY(send_line(**gate, to_hex(answer->voucher)));
-    return reach_worker(**gate, *admission, deadline, patience_s);
+    OMX_TRY(send_line(*gate, to_hex(answer->voucher)));
+    return reach_worker(*gate, *admission, deadline, patience_s);
 }
 
 Result<MemberIdentity> join_by_token(UniqueFd socket, const JoinToken& token, const std::string& name) {

@@ -5,7 +5,6 @@
 #include "protocol/base/text.h"
 #include "protocol/base/unix_socket.h"
 #include "protocol/base/waiting.h"
-#include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "protocol/transport/link.h"
 

@@ -2,6 +2,7 @@
 // its guests. So nothing is sent over such a connection before the kernel has said whose process is at the other end.
 #pragma once
 #include <sys/types.h>
+#include <vector>
 
 #include "protocol/base/result.h"
 
@@ -16,5 +17,7 @@ Result<uid_t> listener_uid(int socket);
 // Fails for a local connection to a process that is neither our user's nor root's. The error continues a sentence
 // that begins with the address.
 Status check_listener_owner(int socket);
+// The inodes of the sockets that listen on that TCP port, at any address.
+std::vector<uint64_t> tcp_listeners_on(uint16_t port);
 
 }  // namespace omx

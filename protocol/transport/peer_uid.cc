@@ -3,6 +3,9 @@
 #include "protocol/base/descriptor_io.h"
 #include "protocol/transport/link.h"
 #include "protocol/transport/listener_owner.h"
+#include "protocol/transport/udp_address.h"
+#include "protocol/base/unix_socket.h"
+#include "protocol/base/words.h"
 #include <array>
 #include <charconv>
 #include <cstdio>
@@ -11,68 +14,32 @@
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
-#include <sstream>
-#include <sys/socket.h>
 
 namespace omx {
 
 namespace {
 
-// One end of a TCP connection, an IPv4 address in its IPv6-mapped form: a v6 socket may talk to a v4 one.
-struct End {
-    std::array<uint8_t, 16> address{};
-    uint16_t port = 0;
-    bool operator==(const End&) const = default;
+// One end of a TCP or UDP connection. An IPv6 socket may talk to an IPv4 one.
+using End = UdpAddress;
+constexpr std::array<uint8_t, 16> kAnyV4{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
 
-    bool is_v4() const {
-        static constexpr std::array<uint8_t, 12> mapped{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
-        return std::memcmp(address.data(), mapped.data(), mapped.size()) == 0;
-    }
-    bool loopback() const {
-        static constexpr std::array<uint8_t, 13> mapped{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 127};
-        static constexpr std::array<uint8_t, 16> v6{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1};
-        return address == v6 || std::memcmp(address.data(), mapped.data(), mapped.size()) == 0;
-    }
-    void set_v4(const void* four) {
-        address = {0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff};
-        std::memcpy(address.data() + 12, four, 4);
-    }
-};
-
-using NameCall = int (*)(int, sockaddr*, socklen_t*);
-
-Result<End> end_of(int socket, NameCall call) {
-    sockaddr_storage name{};
-    socklen_t size = sizeof name;
-    if (call(socket, reinterpret_cast<sockaddr*>(&name), &size) != 0) return fail_errno("asking who is connected");
-    End end;
-    if (name.ss_family == AF_INET) {
-        auto v4 = reinterpret_cast<sockaddr_in*>(&name);
-        end.set_v4(&v4->sin_addr);
-        end.port = ntohs(v4->sin_port);
-    } else if (name.ss_family == AF_INET6) {
-        auto v6 = reinterpret_cast<sockaddr_in6*>(&name);
-        std::memcpy(end.address.data(), &v6->sin6_addr, 16);
-        end.port = ntohs(v6->sin6_port);
-    } else {
-        return fail("the user at the other end is not known: neither TCP nor a unix socket");
-    }
-    return end;
+Result<End> end_of(int socket, int (*ask)(int, sockaddr*, socklen_t*)) {
+    auto endpoint = OMX_VALUE(Endpoint::of(socket, ask));
+    if (endpoint.family() == AF_INET || endpoint.family() == AF_INET6) return End::of(endpoint);
+    return fail("the user at the other end is not known: neither TCP nor a unix socket");
 }
 
 // "0100007F:1F90": words of the address as this machine's integers, the port as a number.
 bool parse_end(std::string_view text, End& end) {
     auto colon = text.find(':');
     if (colon != 8 && colon != 32) return false;
-    std::array<uint8_t, 16> raw{};
+    end.ip = kAnyV4;
     for (size_t i = 0; i < colon / 8; ++i) {
         uint32_t word = 0;
         auto digits = text.substr(i * 8, 8);
         if (std::from_chars(digits.begin(), digits.end(), word, 16).ptr != digits.end()) return false;
-        std::memcpy(raw.data() + i * 4, &word, 4);
+        std::memcpy(end.ip.data() + end.ip.size() - colon / 2 + i * 4, &word, 4);
     }
-    if (colon == 8) end.set_v4(raw.data());
-    else end.address = raw;
     auto port = text.substr(colon + 1);
     return std::from_chars(port.begin(), port.end(), end.port, 16).ptr == port.end();
 }
@@ -85,6 +52,15 @@ bool parse_line(const std::string& text, Line& line) {
     int fields = std::sscanf(text.c_str(), " %*d: %63s %63s %x %*s %*s %*s %u %*d %lu", local, remote, &line.state,
                              &line.uid, &line.inode);
     return fields == 5 && parse_end(local, line.local) && parse_end(remote, line.remote);
+}
+
+// The sockets of both families in /proc/net, of "tcp" or "udp".
+std::vector<Line> lines_of(const std::string& protocol) {
+    std::vector<Line> lines;
+    for (const char* family : {"", "6"})
+        for (auto& row : split(read_text_file("/proc/net/" + protocol + family).value_or("")))
+            if (Line line; parse_line(row, line)) lines.push_back(line);
+    return lines;
 }
 
 // A hash look-up, where reading /proc/net/tcp walks the whole table and takes milliseconds.
@@ -101,8 +77,8 @@ std::optional<Line> ask_sock_diag(const End& local, const End& remote) {
     id.idiag_dport = htons(remote.port);
     id.idiag_cookie[0] = id.idiag_cookie[1] = INET_DIAG_NOCOOKIE;
     size_t skipped = local.is_v4() ? 12 : 0;
-    std::memcpy(id.idiag_src, local.address.data() + skipped, 16 - skipped);
-    std::memcpy(id.idiag_dst, remote.address.data() + skipped, 16 - skipped);
+    std::memcpy(id.idiag_src, local.ip.data() + skipped, 16 - skipped);
+    std::memcpy(id.idiag_dst, remote.ip.data() + skipped, 16 - skipped);
     struct {
         nlmsghdr header;
         inet_diag_msg body;
@@ -119,8 +95,7 @@ std::optional<Line> ask_sock_diag(const End& local, const End& remote) {
 // The socket that stands at `local` and is connected to `remote`, or that listens there if `remote` has no port.
 std::optional<Line> find_tcp_socket(const End& local, const End& remote) {
     if (auto line = ask_sock_diag(local, remote)) return line;
-    End any_v6{{}, local.port}, any_v4 = any_v6;
-    any_v4.set_v4(any_v6.address.data());
+    End any_v6{{}, local.port}, any_v4{kAnyV4, any_v6.port};
     // Of several listeners the kernel prefers the one with the most specific address.
     auto rank = [&](const Line& line) {
         if (remote.port != 0) return line.local == local && line.remote == remote ? 3 : 0;
@@ -128,48 +103,44 @@ std::optional<Line> find_tcp_socket(const End& local, const End& remote) {
         return line.local == local ? 3 : line.local == any_v4 && local.is_v4() ? 2 : line.local == any_v6 ? 1 : 0;
     };
     std::optional<Line> best;
-    for (const char* path : {"/proc/net/tcp", "/proc/net/tcp6"}) {
-        std::istringstream rows(read_text_file(path).value_or(""));
-        for (std::string row; std::getline(rows, row);)
-            if (Line line; parse_line(row, line) && rank(line) > (best ? rank(*best) : 0)) best = line;
-        if (best && rank(*best) == 3) break;
-    }
+    for (auto& line : lines_of("tcp"))
+        if (rank(line) > (best ? rank(*best) : 0)) best = line;
     return best;
-}
-
-Result<uid_t> unix_peer(int socket) {
-    ucred peer{};
-    socklen_t size = sizeof peer;
-    if (getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &size) != 0) return fail_errno("SO_PEERCRED");
-    return peer.uid;
 }
 
 }  // namespace
 
 bool is_udp_socket_of(uid_t user, const std::array<uint8_t, 16>& ip, uint16_t port) {
-    End sender{ip, port}, any_v6{{}, port}, any_v4 = any_v6;
-    any_v4.set_v4(any_v6.address.data());
+    End sender{ip, port}, any_v6{{}, port}, any_v4{kAnyV4, any_v6.port};
     bool found = false;
-    std::istringstream rows(read_text_file("/proc/net/udp").value_or("") + read_text_file("/proc/net/udp6").value_or(""));
-    for (std::string row; std::getline(rows, row);) {
-        Line line;
-        if (!parse_line(row, line) || (line.local != sender && line.local != any_v4 && line.local != any_v6)) continue;
+    for (auto& line : lines_of("udp")) {
+        if (line.local != sender && line.local != any_v4 && line.local != any_v6) continue;
         if (line.uid != user) return false;
         found = true;
     }
-    return found && sender.loopback();
+    return found && sender.is_loopback();
+}
+
+std::vector<uint64_t> tcp_listeners_on(uint16_t port) {
+    std::vector<uint64_t> inodes;
+    for (auto& line : lines_of("tcp"))
+        if (line.state == TCP_LISTEN && line.local.port == port) inodes.push_back(line.inode);
+    return inodes;
 }
 
 Result<uid_t> peer_uid(int socket) {
     int domain = 0;
     socklen_t size = sizeof domain;
     if (getsockopt(socket, SOL_SOCKET, SO_DOMAIN, &domain, &size) != 0) return fail_errno("SO_DOMAIN");
-    if (domain == AF_UNIX) return unix_peer(socket);
+    if (domain == AF_UNIX) {
+        auto credentials = OMX_VALUE(peer_credentials(socket));
+        return credentials.uid;
+    }
     auto ours = end_of(socket, getsockname);
     if (!ours) return std::unexpected(ours.error());
     auto peer = end_of(socket, getpeername);
     if (!peer) return std::unexpected(peer.error());
-    if (!peer->loopback() || !ours->loopback())
+    if (!peer->is_loopback() || !ours->is_loopback())
         return fail("the user at the other end is not known: the connection comes from another machine");
     // A socket that nobody holds any more is listed as root's: never take its uid for an answer.
     auto theirs = find_tcp_socket(*peer, *ours);
@@ -179,7 +150,7 @@ Result<uid_t> peer_uid(int socket) {
 
 bool is_local_connection(int socket) {
     auto peer = end_of(socket, getpeername);
-    return !peer || peer->loopback();
+    return !peer || peer->is_loopback();
 }
 
 Result<uid_t> listener_uid(int socket) {

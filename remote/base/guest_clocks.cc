@@ -6,16 +6,12 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "protocol/base/clocks.h"
+
 namespace omx {
 namespace {
 
 constexpr int64_t kNoiseNs = 1000;          // of reading two clocks one after the other
-
-int64_t read_clock(clockid_t id) {
-    timespec t{};
-    clock_gettime(id, &t);
-    return t.tv_sec * kSecondNs + t.tv_nsec;
-}
 
 struct Offsets { int64_t monotonic = 0, boottime = 0; };
 
@@ -113,7 +109,7 @@ Status GuestClocks::open_pages() {
     return {};
 }
 
-int64_t GuestClocks::now() const { return read_clock(CLOCK_MONOTONIC); }
+int64_t GuestClocks::now() const { return read_clock(CLOCK_MONOTONIC).count(); }
 int64_t GuestClocks::monotonic() const { return now() + ahead_; }
 
 void GuestClocks::heard(const ClockFrame& said) {
@@ -133,7 +129,7 @@ Status GuestClocks::settle() {
     auto own = read_offsets(offsets_.get());
     if (!own) return std::unexpected(own.error());
     ahead_ = gap_.ahead();
-    int64_t boottime = monotonic() + home_.boottime - read_clock(CLOCK_BOOTTIME);
+    int64_t boottime = monotonic() + home_.boottime - read_clock(CLOCK_BOOTTIME).count();
     OMX_TRY(write_offsets(offsets_.get(), {own->monotonic + ahead_, own->boottime + boottime}));
     offsets_.reset();
     settle_without_namespace();
@@ -163,7 +159,7 @@ void GuestClocks::tell() {
     for (int i = 0; i < OMX_TOLD_CLOCKS; i++) {
         auto which = static_cast<omx_told_clock>(i);
         auto before = load(page.clock[i].ahead), after = moment_of(ahead[i]), least = load(page.clock[i].least);
-        auto seen = omx_sum(moment_of(read_clock(base_of(which)) + ahead_), before);
+        auto seen = omx_sum(moment_of(read_clock(base_of(which)).count() + ahead_), before);
         if (omx_is_before(after, before) && omx_is_before(least, seen)) least = seen;
         if (set_ && which != OMX_RAW) least = {};
         store(page.clock[i].ahead, after);
@@ -177,7 +173,7 @@ std::optional<timespec> GuestClocks::read(clockid_t id) const {
     auto which = told_clock(id);
     if (!which) return std::nullopt;
     auto& clock = page_->clock[*which];
-    auto t = omx_sum(moment_of(read_clock(base_of(*which)) + ahead_), load(clock.ahead));
+    auto t = omx_sum(moment_of(read_clock(base_of(*which)).count() + ahead_), load(clock.ahead));
     if (auto least = load(clock.least); omx_is_before(t, least)) t = least;
     return timespec{t.seconds, t.nanoseconds};
 }

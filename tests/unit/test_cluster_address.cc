@@ -1,8 +1,8 @@
 #include <arpa/inet.h>
 #include <doctest/doctest.h>
 
-#include "protocol/cluster/udp_address.h"
 #include "protocol/transport/link.h"
+#include "protocol/transport/udp_address.h"
 
 using namespace omx;
 

@@ -1,8 +1,8 @@
 // Turns the addresses of `--join` into numbers. A name service may be slow or down, so a child process asks it.
 #pragma once
-#include "protocol/cluster/udp_address.h"
 #include "protocol/event/watched_fd.h"
 #include "protocol/transport/link.h"
+#include "protocol/transport/udp_address.h"
 
 namespace omx {
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <map>
 
-#include "protocol/cluster/udp_address.h"
+#include "protocol/transport/udp_address.h"
 
 namespace omx {
 

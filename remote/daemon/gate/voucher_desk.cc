@@ -2,7 +2,6 @@
 
 #include <sys/socket.h>
 
-#include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "protocol/transport/link.h"
 

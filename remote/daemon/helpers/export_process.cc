@@ -9,7 +9,6 @@
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/security/key_store.h"
 #include "protocol/transport/descriptor_message.h"
-#include "protocol/wire/frames.h"
 #include "remote/base/node_log.h"
 #include "remote/files/exports/export_server.h"
 

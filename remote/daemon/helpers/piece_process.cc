@@ -3,7 +3,6 @@
 #include "protocol/base/child_process.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/waiting.h"
-#include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "protocol/transport/pass_socket.h"
 

@@ -1,5 +1,4 @@
 #include "remote/daemon/main/node.h"
-#include "loader/os/cpu_usage.h"
 #include "protocol/cluster/system_service.h"
 #include "protocol/pieces/messages.h"
 #include "protocol/security/hex.h"
@@ -10,7 +9,6 @@
 #include "remote/daemon/admin/service_notifier.h"
 #include "remote/base/node_log.h"
 #include "remote/files/contents/content_cache.h"
-#include "loader/os/scheduling.h"
 #include "protocol/transport/link.h"
 #include "protocol/event/load.h"
 #include "protocol/event/loop.h"

@@ -1,7 +1,6 @@
 #include "remote/daemon/main/sandbox.h"
 #include "loader/procfs/core_limit.h"
 #include "loader/restore/restore.h"
-#include "protocol/base/child_process.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/base/kernel_abi.h"
 #include <algorithm>

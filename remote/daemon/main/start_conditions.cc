@@ -5,11 +5,10 @@
 #include <unistd.h>
 
 #include <filesystem>
-#include <sstream>
 
-#include "loader/os/cpu_usage.h"
 #include "loader/os/scheduling.h"
 #include "protocol/base/text.h"
+#include "protocol/transport/listener_owner.h"
 #include "remote/daemon/gate/listening.h"
 #include "remote/files/exports/export_tree.h"
 
@@ -36,7 +35,7 @@ Status try_address(Result<Address> address) {
     return fail(fmt::format("can't listen on {}: this machine has no such address; see `ip address`", address->text()));
 }
 
-bool has_socket(pid_t pid, const std::string& inode) {
+bool has_socket(pid_t pid, uint64_t inode) {
     namespace fs = std::filesystem;
     std::error_code unlisted, closed;
     for (fs::directory_iterator entry(fmt::format("/proc/{}/fd", pid), unlisted), end; entry != end;
@@ -46,17 +45,7 @@ bool has_socket(pid_t pid, const std::string& inode) {
 }
 
 bool listens_on_port(pid_t pid, uint16_t port) {
-    constexpr size_t kLocalAddress = 1, kState = 3, kInode = 9;
-    std::istringstream table(read_proc_file("/proc/net/tcp") + read_proc_file("/proc/net/tcp6"));
-    for (std::string line; std::getline(table, line);) {
-        std::array<std::string, kInode + 1> fields;
-        std::istringstream words(line);
-        for (auto& field : fields) words >> field;
-        if (fields[kState] == "0A" && fields[kLocalAddress].ends_with(fmt::format(":{:04X}", port)) &&
-            has_socket(pid, fields[kInode]))
-            return true;
-    }
-    return false;
+    return std::ranges::any_of(tcp_listeners_on(port), std::bind_front(has_socket, pid));
 }
 
 }  // namespace

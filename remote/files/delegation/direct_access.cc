@@ -7,6 +7,7 @@
 
 #include "loader/dump/capture.h"
 #include "loader/procfs/mapped_file_id.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/waiting.h"
 #include "protocol/files/requests.h"
 #include "protocol/transport/pass_socket.h"
@@ -40,11 +41,7 @@ CallOutcome stat_here(const Delegation& file, GuestThread& thread, const GuestCa
 
 bool DirectFile::is_revoked() const { return has_hung_up(tie.get()); }
 
-WriteLease::Time WriteLease::now() {
-    timespec time{};
-    clock_gettime(CLOCK_BOOTTIME, &time);
-    return std::chrono::seconds(time.tv_sec) + Time(time.tv_nsec);
-}
+WriteLease::Time WriteLease::now() { return read_clock(CLOCK_BOOTTIME); }
 
 void WriteLease::renew(Time asked) { until_ = std::max(until_, asked + files::kDirectWriteLease); }
 

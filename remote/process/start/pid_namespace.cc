@@ -1,7 +1,6 @@
 #include "remote/process/start/pid_namespace.h"
 
 #include <fcntl.h>
-#include <poll.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 
@@ -10,6 +9,7 @@
 
 #include "loader/os/cpu_usage.h"
 #include "loader/tracing/bare_call.h"
+#include "protocol/base/pidfd.h"
 
 namespace omx {
 namespace {
@@ -88,7 +88,7 @@ Result<std::shared_ptr<PidNamespace>> PidNamespace::with_idle_init(const char* p
     OMX_TRY(choose_next_id(ns_last_pid, id_for_idle_init(guest)));
     pid_t init = start_vforked<kChildStackBytes>(execute, kCloneFlags);
     if (init < 0) return fail_errno("this node can't make a pid namespace for a container");
-    UniqueFd handle(static_cast<int>(syscall(SYS_pidfd_open, init, 0)));
+    auto handle = open_pidfd(init);
     auto made = handle ? of_init(init, ns_last_pid) : fail_errno("pidfd_open");
     made ? void((*made)->idle_init_ = std::move(handle)) : void(kill(init, SIGKILL));
     return made;
@@ -96,7 +96,7 @@ Result<std::shared_ptr<PidNamespace>> PidNamespace::with_idle_init(const char* p
 
 // The worker's loop reaps it.
 PidNamespace::~PidNamespace() {
-    if (idle_init_) syscall(SYS_pidfd_send_signal, idle_init_.get(), SIGKILL, nullptr, 0);
+    if (idle_init_) send_signal(idle_init_.get(), SIGKILL);
 }
 
 // Only a member can choose the inner id, and only the children of a process that has joined become members.
@@ -125,9 +125,8 @@ Status PidNamespace::start_member(const ProcessStart& start, pid_t outer, pid_t 
         pid_t member = start_process(start, CLONE_PARENT);
         if (member <= 0 || member == outer) return member == outer;
         // It must not outlive its stack.
-        const UniqueFd handle(static_cast<int>(syscall(SYS_pidfd_open, member, 0)));
-        pollfd end{handle.get(), POLLIN, 0};
-        if (kill(member, SIGKILL) == 0 && handle) poll(&end, 1, -1);
+        const auto handle = open_pidfd(member);
+        if (kill(member, SIGKILL) == 0) await_exit(handle.get());
         return false;
     };
     return succeeds_in_child<kChildStackBytes>(join) ? Status() : fail("this node can't make a process in a container");

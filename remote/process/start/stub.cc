@@ -3,12 +3,12 @@
 #include "protocol/base/kernel_abi.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/descriptor_io.h"
+#include "protocol/base/pidfd.h"
 #include <array>
 #include <fcntl.h>
 #include <linux/capability.h>
 #include <sched.h>
 #include <sys/prctl.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 
 namespace omx {
@@ -79,7 +79,7 @@ Result<std::unique_ptr<StubBirth>> fork_stub(const NewIds& ids, int ns_last_pid,
 }
 
 Result<std::shared_ptr<Listener>> take_listener(HomePid pid, const user_regs_struct& regs, bool sync_wake_up, bool uses_stops) {
-    UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
+    auto pidfd = open_pidfd(pid.value);
     if (!pidfd) return fail_errno("pidfd_open of the stub");
     UniqueFd fd(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), regs.r10, 0)));
     if (!fd) return fail_errno("can't take the stub's listener");

@@ -8,6 +8,7 @@
 
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
+#include "protocol/base/clocks.h"
 
 namespace omx {
 
@@ -23,10 +24,8 @@ std::optional<KnownProcess> KnownProcess::of(HomePid pid) {
 }
 
 uint64_t ticks_since_boot() {
-    timespec now{};
-    clock_gettime(CLOCK_BOOTTIME, &now);
-    auto per_second = sysconf(_SC_CLK_TCK);
-    return static_cast<uint64_t>(now.tv_sec * per_second + now.tv_nsec * per_second / 1'000'000'000);
+    return static_cast<uint64_t>(read_clock(CLOCK_BOOTTIME) /
+                                 (std::chrono::nanoseconds(std::chrono::seconds(1)) / sysconf(_SC_CLK_TCK)));
 }
 
 uint64_t KnownProcess::age_ms() const {

@@ -1,13 +1,12 @@
 #include "supervisor/base/os/task_origins.h"
 
 #include <sys/ioctl.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <array>
 
 #include "loader/os/task_status.h"
-#include "protocol/base/unique_fd.h"
+#include "protocol/base/pidfd.h"
 
 namespace omx {
 namespace {
@@ -20,7 +19,7 @@ std::optional<HomePid> parent_by_pidfd(HomeTid tid) {
         std::array<uint32_t, 9> rest;
     } info{};
     constexpr auto kGetInfo = _IOWR(0xff, 11, PidfdInfo);
-    const UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, tid.value, 0)));
+    const auto pidfd = open_pidfd(tid.value);
     return pidfd && ioctl(pidfd.get(), kGetInfo, &info) == 0 ? std::optional(HomePid(info.parent)) : std::nullopt;
 }
 

@@ -2,8 +2,8 @@
 
 #include <poll.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 
+#include "protocol/base/pidfd.h"
 #include "supervisor/base/os/output.h"
 #include "supervisor/base/slow_io/packed_output.h"
 
@@ -16,7 +16,7 @@ bool reader_awaits_end(int fd) {
 
 CallerStderr::CallerStderr(Loop& loop, int fd, HomePid command, Loop::Handler before_closing) : loop_(loop) {
     if (!reader_awaits_end(fd)) return;
-    command_.reset(static_cast<int>(syscall(SYS_pidfd_open, command.value, 0)));
+    command_ = open_pidfd(command.value);
     if (!command_) {
         if (errno == ESRCH) redirect_to_null(fd);
         return;

@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <linux/kcmp.h>
-#include <sys/syscall.h>
 
 #include <algorithm>
 
@@ -11,6 +10,7 @@
 #include "loader/os/mount_kinds.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/pidfd.h"
 #include "supervisor/base/os/file_lease.h"
 #include "supervisor/base/slow_io/file_threads.h"
 #include "supervisor/process/open_files/kept_files.h"
@@ -104,7 +104,7 @@ int64_t TrackedOffset::seek(int64_t offset, int whence) const {
     int copy = -1;
     int64_t now = -1;
     threads.run_now([&, holder = *served] {
-        const UniqueFd process(static_cast<int>(syscall(SYS_pidfd_open, holder.pid.value, 0)));
+        const auto process = open_pidfd(holder.pid.value);
         copy = static_cast<int>(syscall(SYS_pidfd_getfd, process.get(), holder.fd, 0));
         now = lseek(copy, offset, whence);
     });

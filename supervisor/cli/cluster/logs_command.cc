@@ -34,15 +34,14 @@ Status relay_log(const ClusterAdmin& admin, const Admission& member, std::string
 
 Status show_log(const KeyStore& store, const ClusterOptions& o) {
     if (o.machines.empty()) return show_own_log(o);
-    auto admin = ClusterAdmin::open(store);
-    auto member = admin ? admin->find(o.machines.front()) : std::unexpected(admin.error());
-    if (!member) return std::unexpected(member.error());
-    if (admin->is_this_machine(*member)) return show_own_log(o);
-    auto shown = relay_log(*admin, *member, o.follow ? AdminOrder::kFollowLog : AdminOrder::kLogs);
+    auto admin = OMX_VALUE(ClusterAdmin::open(store));
+    auto member = OMX_VALUE(admin.find(o.machines.front()));
+    if (admin.is_this_machine(member)) return show_own_log(o);
+    auto shown = relay_log(admin, member, o.follow ? AdminOrder::kFollowLog : AdminOrder::kLogs);
     if (shown || shown.error().code != kOrderIsUnknown) return shown;
-    OMX_TRY(relay_log(*admin, *member, AdminOrder::kLogs));
+    OMX_TRY(relay_log(admin, member, AdminOrder::kLogs));
     return fail(
-        fmt::format("{0} runs an omxsup that is too old for --follow; run `omxsup cluster upgrade {0}`", member->name));
+        fmt::format("{0} runs an omxsup that is too old for --follow; run `omxsup cluster upgrade {0}`", member.name));
 }
 
 }  // namespace omx

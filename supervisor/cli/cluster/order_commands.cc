@@ -52,10 +52,9 @@ Status drain_member(const ClusterAdmin& admin, const Admission& member) {
 
 Status remove_member(const KeyStore& store, const ClusterOptions& o) {
     std::signal(SIGPIPE, SIG_IGN);
-    auto admin = ClusterAdmin::open(store);
-    auto member = admin ? admin->find(o.machines.at(0)) : std::unexpected(admin.error());
-    if (!member) return std::unexpected(member.error());
-    if (admin->is_this_machine(*member))
+    auto admin = OMX_VALUE(ClusterAdmin::open(store));
+    auto member = OMX_VALUE(admin.find(o.machines.at(0)));
+    if (admin.is_this_machine(member))
         return fail("that is this machine, which has the cluster key; see `omxsup cluster leave`");
     bool asks = !o.force && can_ask();
     // The service's account may steer no user's processes.
@@ -63,17 +62,17 @@ Status remove_member(const KeyStore& store, const ClusterOptions& o) {
         print_to_stderr(
             "omxsup: processes that users of {} have on other nodes end, unless root runs `omxsup ctl bring` there "
             "first\n",
-            member->name);
-        if (asks && !is_confirmed("Drain and remove it now?")) return fail(member->name + " stays a member");
+            member.name);
+        if (asks && !is_confirmed("Drain and remove it now?")) return fail(member.name + " stays a member");
     }
-    if (o.drain) OMX_TRY(drain_member(*admin, *member));
-    auto guests = guests_on(*admin, *member);
+    if (o.drain) OMX_TRY(drain_member(admin, member));
+    auto guests = guests_on(admin, member);
     if (guests > 0 && asks &&
         !is_confirmed(fmt::format("this ends {} on {}, which --drain would save. Remove it now?",
-                                  counted(guests, "guest"), member->name)))
-        return fail(member->name + " stays a member");
-    OMX_TRY(store.add_revocations(std::array{admin->revoke(*member)}));
-    fmt::print("Removed {} with key {}{}. {}\n", member->name, fingerprint(member->member),
+                                  counted(guests, "guest"), member.name)))
+        return fail(member.name + " stays a member");
+    OMX_TRY(store.add_revocations(std::array{admin.revoke(member)}));
+    fmt::print("Removed {} with key {}{}. {}\n", member.name, fingerprint(member.member),
                guests > 0 ? ", which ends " + counted(guests, "guest") + " there" : "",
                node_is_running() ? "The other members learn it by gossip."
                                  : "Start this machine's node, so that the other members learn it.");

@@ -55,13 +55,12 @@ public:
     // This machine's node starts first and stops last, because it knows where the others are.
     Status on_named(const std::vector<std::string>& names) {
         if (names.empty() && !store_.has_cluster_key()) return on_this_machine();
-        auto admin = ClusterAdmin::open(store_);
-        auto others = admin ? admin->select(names) : std::unexpected(admin.error());
-        if (!others) return std::unexpected(others.error());
-        bool is_named = std::erase_if(*others, [&](auto& member) { return admin->is_this_machine(member); }) > 0;
+        auto admin = OMX_VALUE(ClusterAdmin::open(store_));
+        auto others = OMX_VALUE(admin.select(names));
+        bool is_named = std::erase_if(others, [&](auto& member) { return admin.is_this_machine(member); }) > 0;
         bool starts = change_.action == NodeChange::Action::start;
         auto own = is_named && starts ? on_this_machine() : Status();
-        bool has_changed_others = on_others(*admin, *others).size() == others->size();
+        bool has_changed_others = on_others(admin, others).size() == others.size();
         if (is_named && !starts && !has_changed_others && node_is_running())
             return fail(fmt::format(
                 "this machine's node keeps running, so that you can try again; `omxsup cluster stop{} {}` "

@@ -1,9 +1,9 @@
 #include "supervisor/cli/doctor/probe.h"
 #include "protocol/base/child_process.h"
-#include <array>
+#include "protocol/security/hex.h"
+#include "protocol/base/waiting.h"
 #include <cstring>
 #include <fmt/core.h>
-#include <poll.h>
 #include <signal.h>
 #include <sys/wait.h>
 
@@ -11,27 +11,16 @@ namespace omx {
 
 namespace {
 
-constexpr int kLimitMs = 5000;
+constexpr std::chrono::seconds kLimit{5};
 
-// On the pipe: the state as one byte, the detail, a zero byte, the remedy.
-std::string encode(const Finding& f) {
-    return std::string(1, static_cast<char>('0' + static_cast<int>(f.state))) + f.detail + '\0' + f.remedy;
-}
-
-Finding decode(const std::string& text) {
-    auto middle = text.find('\0');
-    if (text.empty() || middle == std::string::npos) return missing("the probe died", "");
-    return {static_cast<Finding::State>(text[0] - '0'), text.substr(1, middle - 1), text.substr(middle + 1)};
-}
+Finding finding_in(const std::string& text) { return from_hex<Finding>(text).value_or(missing("the probe died", "")); }
 
 std::string read_until_closed(int fd) {
     std::string text;
-    std::array<char, 4096> buffer;
-    pollfd waiting{.fd = fd, .events = POLLIN, .revents = 0};
-    while (poll(&waiting, 1, kLimitMs) == 1) {
-        auto n = read(fd, buffer.data(), buffer.size());
-        if (n <= 0) break;
-        text.append(buffer.data(), static_cast<size_t>(n));
+    while (await_events(fd, POLLIN, deadline_in(kLimit))) {
+        auto more = read_to_end(fd, 1).value_or("");
+        if (more.empty()) break;
+        text += more;
     }
     return text;
 }
@@ -56,8 +45,8 @@ Finding missing(std::string why, std::string remedy) {
 }
 
 Finding run_in_child(Finding (*run)()) {
-    auto answer = ask_child([&] { return encode(run()); });
-    return answer ? decode(answer->text) : missing(answer.error().what, "");
+    auto answer = ask_child([&] { return to_hex(run()); });
+    return answer ? finding_in(answer->text) : missing(answer.error().what, "");
 }
 
 Finding run_isolated(const Probe& probe) {
@@ -68,7 +57,7 @@ Finding run_isolated(const Probe& probe) {
     if (child < 0) return missing(fmt::format("fork: {}", std::strerror(errno)), "");
     if (child == 0) {
         setpgid(0, 0);                                  // what it starts is killed as one group
-        auto text = encode(probe.run());
+        auto text = to_hex(probe.run());
         _exit(write(out.get(), text.data(), text.size()) < 0);
     }
     setpgid(child, child);
@@ -76,7 +65,7 @@ Finding run_isolated(const Probe& probe) {
     auto text = read_until_closed(in.get());
     kill(-child, SIGKILL);
     waitpid(child, nullptr, 0);
-    return decode(text);
+    return finding_in(text);
 }
 
 }  // namespace omx

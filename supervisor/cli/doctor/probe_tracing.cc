@@ -1,9 +1,10 @@
 // seccomp, ptrace and the reach into another process: small scenes with a child that plays the guest.
 #include "protocol/base/result.h"
-#include "protocol/base/unique_fd.h"
 #include "protocol/base/kernel_abi.h"
+#include "protocol/base/unique_fd.h"
 #include "remote/process/traps/reliable_notifications.h"
 #include "supervisor/cli/doctor/probe.h"
+#include "protocol/base/pidfd.h"
 #include <array>
 #include <cstddef>
 #include <cstring>
@@ -15,7 +16,6 @@
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/ptrace.h>
-#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <sys/user.h>
 #include <sys/wait.h>
@@ -68,7 +68,7 @@ Guest start_guest(uint32_t action, unsigned flags, bool (*right)(long result)) {
 }
 
 Result<UniqueFd> take_descriptor(pid_t pid, int number) {
-    UniqueFd process(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
+    auto process = open_pidfd(pid);
     UniqueFd taken(static_cast<int>(syscall(SYS_pidfd_getfd, process.get(), number, 0)));
     if (!taken) return fail_errno("pidfd_getfd");
     return taken;

@@ -13,14 +13,13 @@
 namespace omx {
 
 Result<ClusterAdmin> ClusterAdmin::open(const KeyStore& store) {
-    auto cluster = store.cluster_key();
-    auto own = cluster ? store.identity() : std::unexpected(cluster.error());
-    auto members = own ? store.members() : std::unexpected(own.error());
-    auto revocations = members ? store.revocations() : std::unexpected(members.error());
-    if (!revocations) return std::unexpected(revocations.error());
-    ClusterAdmin admin(store, *cluster, *own);
-    std::ranges::copy_if(*members, std::back_inserter(admin.members_),
-                         [&](auto& member) { return !is_revoked(*revocations, member.member); });
+    auto cluster = OMX_VALUE(store.cluster_key());
+    auto own = OMX_VALUE(store.identity());
+    auto members = OMX_VALUE(store.members());
+    auto revocations = OMX_VALUE(store.revocations());
+    ClusterAdmin admin(store, cluster, own);
+    std::ranges::copy_if(members, std::back_inserter(admin.members_),
+                         [&](auto& member) { return !is_revoked(revocations, member.member); });
     admin.heard_ = members_of_cluster();
     return admin;
 }

@@ -17,13 +17,12 @@ namespace {
 std::string own_name(const std::string& given) { return node_name({.name = given}); }
 
 Status show_token(const KeyStore& store, const std::string& member, const JoinToken& token, const std::string& name) {
-    auto address = Address::parse(member);
-    auto socket = address ? connect_to(*address, kConnectMs) : std::unexpected(address.error());
-    if (!socket) return std::unexpected(socket.error());
-    auto numbers = peer_address(socket->get()).value_or(member);
+    auto address = OMX_VALUE(Address::parse(member));
+    auto socket = OMX_VALUE(connect_to(address, kConnectMs));
+    auto numbers = peer_address(socket.get()).value_or(member);
     // Written first, so that a directory that cannot be written does not cost the token.
     OMX_TRY(store.add_revocations({}));
-    auto identity = join_by_token(std::move(*socket), token, own_name(name));
+    auto identity = join_by_token(std::move(socket), token, own_name(name));
     if (!identity) return fail(fmt::format("node {} {}", member, identity.error().what));
     OMX_TRY(store.save_identity(*identity));
     if (auto wanted = as_member_name(own_name(name)); identity->admission.name != wanted)
@@ -69,23 +68,18 @@ Status join_here(const KeyStore& store, const std::vector<std::string>& members,
 
 Result<Admission> found_cluster(const KeyStore& store, const std::string& name) {
     // An earlier attempt may have got as far as the cluster key.
-    auto cluster = store.has_cluster_key() ? store.cluster_key() : SigningKey::generate();
-    auto own = cluster ? SigningKey::generate() : std::unexpected(cluster.error());
-    if (!own) return std::unexpected(own.error());
-    if (!store.has_cluster_key()) OMX_TRY(store.save_cluster_key(*cluster));
-    auto admission = Admission::make(*cluster, own->public_key(), MemberRole::node, own_name(name));
-    OMX_TRY(store.save_identity({*own, cluster->public_key(), admission}));
+    auto cluster = OMX_VALUE(store.has_cluster_key() ? store.cluster_key() : SigningKey::generate());
+    auto own = OMX_VALUE(SigningKey::generate());
+    if (!store.has_cluster_key()) OMX_TRY(store.save_cluster_key(cluster));
+    auto admission = Admission::make(cluster, own.public_key(), MemberRole::node, own_name(name));
+    OMX_TRY(store.save_identity({own, cluster.public_key(), admission}));
     return admission;
 }
 
 Status join_with_token(const KeyStore& store, const std::vector<std::string>& members, const std::string& token,
                        const std::string& name, const std::vector<std::string>& options) {
-    auto answer = OMX_VALUE(ask_child([&] {
-        auto joined = join_here(store, members, token, name, options);
-        return joined ? std::string(1, kGateAccepts) : kGateRefuses + joined.error().what;
-    }));
-    if (answer.text.empty()) return fail("the process that was to join has died");
-    return answer.text[0] == kGateAccepts ? Status() : fail(answer.text.substr(1));
+    const auto answer = OMX_VALUE(ask_child([&] { return to_hex(join_here(store, members, token, name, options)); }));
+    return from_hex<Status>(answer.text).value_or(fail("the process that was to join has died"));
 }
 
 bool has_another_machines_key(const KeyStore& store) {

@@ -9,7 +9,6 @@
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
-#include "supervisor/base/options/run_options.h"
 #include "supervisor/cli/mount/operations.h"
 
 namespace omx {

@@ -4,10 +4,10 @@
 
 #include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
-#include "protocol/cluster/udp_address.h"
 #include "protocol/security/key_store.h"
 #include "protocol/transport/default_port.h"
 #include "protocol/transport/hosts.h"
+#include "protocol/transport/udp_address.h"
 
 namespace omx {
 namespace {

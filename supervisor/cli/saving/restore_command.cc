@@ -15,8 +15,6 @@
 #include "loader/os/memory_left.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/stderr.h"
-#include "protocol/cluster/daemon_socket.h"
-#include "supervisor/base/os/output.h"
 #include "supervisor/cli/jobs/running_jobs.h"
 #include "supervisor/cli/run/run.h"
 #include "supervisor/cli/saving/restore_warnings.h"

@@ -6,10 +6,9 @@ namespace omx {
 namespace {
 
 Result<std::string> start_own_node(const KeyStore& store, ServiceKind kind) {
-    auto own = store.identity();
-    auto revocations = own ? store.revocations() : std::unexpected(own.error());
-    if (!revocations) return std::unexpected(revocations.error());
-    if (is_revoked(*revocations, own->admission.member)) return fail(kNodeIsRemoved);
+    auto own = OMX_VALUE(store.identity());
+    auto revocations = OMX_VALUE(store.revocations());
+    if (is_revoked(revocations, own.admission.member)) return fail(kNodeIsRemoved);
     // A node that is just exiting still listens.
     auto status = node_is_running() ? command_node("status") : fail("");
     if (status) return "runs already";

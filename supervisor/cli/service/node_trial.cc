@@ -7,7 +7,6 @@
 #include <thread>
 
 #include "policy/files/policy_files.h"
-#include "policy/rules/node_rules.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/waiting.h"
 #include "protocol/cluster/daemon_socket.h"

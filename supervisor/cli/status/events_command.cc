@@ -51,15 +51,14 @@ Status show(bool as_json) {
 }
 
 Status follow(bool as_json) {
-    auto socket = connect_to_daemon(daemon_socket_name());
-    auto loop = socket ? Loop::make(LoopKind::epoll) : std::unexpected(socket.error());
-    if (!loop) return std::unexpected(loop.error());
+    auto socket = OMX_VALUE(connect_to_daemon(daemon_socket_name()));
+    auto loop = OMX_VALUE(Loop::make(LoopKind::epoll));
     Status state;
     DaemonChannel channel(
-        std::move(*socket), **loop, [&](const DaemonMessage& message) { state = print(message, as_json); },
+        std::move(socket), *loop, [&](const DaemonMessage& message) { state = print(message, as_json); },
         [&] { state = fail("this machine's daemon has ended"); });
     channel.send({EventsQuery{}});
-    while (state) OMX_TRY((*loop)->run_once());
+    while (state) OMX_TRY(loop->run_once());
     return state;
 }
 

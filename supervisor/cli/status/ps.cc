@@ -2,7 +2,6 @@
 
 #include "policy/files/policy_files.h"
 #include "protocol/base/descriptor_limit.h"
-#include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
 #include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/status/process_rows.h"

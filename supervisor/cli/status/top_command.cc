@@ -5,7 +5,6 @@
 #include <cstring>
 #include <thread>
 
-#include "loader/os/cpu_usage.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/json.h"
 #include "protocol/base/monotonic.h"

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "protocol/base/thread_time.h"
+#include "protocol/base/clocks.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/job/placement/tasks.h"
 #include "supervisor/lifecycle/detach/detacher.h"
@@ -127,7 +127,7 @@ void GroupRole::measure_link(SupervisorRow& row) {
     next_measurement_ = now + kMeasureEveryS;
     auto sent = link_.counters().bytes_out;
     if (sent - std::exchange(sent_bytes_, sent) > kBulkBytes) own_share_.skip(), worker_share_.skip();
-    own_share_.sample(now, static_cast<double>(thread_cpu_microseconds()) / 1e6);
+    own_share_.sample(now, as_seconds(thread_cpu_time()));
     row.busy = std::max(own_share_.at(now), worker_share_.at(now));
     if (row.guests >= LinkLoad::kLeastGuests) session_.tell_clocks();  // The node answers with its worker's time.
 }

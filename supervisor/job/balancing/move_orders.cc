@@ -9,7 +9,6 @@
 #include "supervisor/job/balancing/group_role.h"
 #include "supervisor/lifecycle/detach/detacher.h"
 #include "supervisor/lifecycle/detach/handovers.h"
-#include "supervisor/links/control/handover_lock.h"
 #include "supervisor/links/control/migration_requests.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/migration/to_home/incoming_migration.h"

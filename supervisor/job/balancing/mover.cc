@@ -4,7 +4,6 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 
-#include "protocol/security/hex.h"
 #include "supervisor/base/os/output.h"
 #include "supervisor/base/os/self_spawn.h"
 #include "supervisor/links/node/node_trust.h"

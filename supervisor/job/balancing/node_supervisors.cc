@@ -1,6 +1,5 @@
 #include "supervisor/job/balancing/node_supervisors.h"
 
-#include "protocol/security/hex.h"
 #include "supervisor/base/os/inotify.h"
 #include "supervisor/base/os/self_spawn.h"
 #include "supervisor/base/slow_io/packed_output.h"

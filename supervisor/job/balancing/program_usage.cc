@@ -5,10 +5,10 @@
 #include <ranges>
 
 #include "loader/dump/held_files.h"
-#include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/words.h"
 #include "supervisor/process/records/deputies.h"
 #include "supervisor/process/records/program_traits.h"
@@ -89,9 +89,7 @@ double calls_in(double system_s, double cpu_s, double faults) {
 
 float cpu_seconds_at_home(HomePid pid) {
     clockid_t clock{};
-    timespec used{};
-    if (clock_getcpuclockid(pid.value, &clock) == 0) clock_gettime(clock, &used);
-    return static_cast<float>(used.tv_sec) + static_cast<float>(used.tv_nsec) / 1e9F;
+    return clock_getcpuclockid(pid.value, &clock) == 0 ? static_cast<float>(as_seconds(read_clock(clock))) : 0;
 }
 
 float cpu_seconds_of(const DeputyProcess& p) {

@@ -9,6 +9,7 @@
 #include "loader/os/task_stat.h"
 #include "loader/pages/family.h"
 #include "loader/tracing/asleep.h"
+#include "protocol/base/clocks.h"
 #include "supervisor/checkpoints/pages/locked_pages.h"
 #include "supervisor/checkpoints/pages/secrecy.h"
 
@@ -21,11 +22,7 @@ constexpr float kBusy = 0.1F, kBigBytes = 32.0F * (1 << 20);
 
 double seconds(uint64_t ticks) { return static_cast<double>(ticks) / static_cast<double>(sysconf(_SC_CLK_TCK)); }
 
-double age_of(const TaskStat& stat) {
-    timespec up{};
-    clock_gettime(CLOCK_BOOTTIME, &up);
-    return static_cast<double>(up.tv_sec) + static_cast<double>(up.tv_nsec) / 1e9 - seconds(stat[TaskStat::began]);
-}
+double age_of(const TaskStat& stat) { return as_seconds(read_clock(CLOCK_BOOTTIME)) - seconds(stat[TaskStat::began]); }
 
 }  // namespace
 

@@ -203,13 +203,11 @@ void StayLog::ask_node() {
 }
 
 void StayLog::ask_for_peak(HomePid guest) {
-    queries_.ask(
-        {.task = HomeTid(guest.value), .file = ProcFile::status}, false, [this](std::optional<std::string> text) {
-            constexpr std::string_view kField = "\nVmHWM:";
-            if (auto at = text ? text->find(kField) : std::string::npos; text && at != std::string::npos)
-                report_.note(
-                    {JobEvent::Kind::peak_memory, std::strtoull(text->c_str() + at + kField.size(), nullptr, 10)});
-        });
+    queries_.ask({.task = HomeTid(guest.value), .file = ProcFile::status}, false,
+                 [this](std::optional<std::string> text) {
+                     if (auto kib = field_number(text.value_or(""), "VmHWM"))
+                         report_.note({JobEvent::Kind::peak_memory, *kib});
+                 });
 }
 
 void StayLog::flush() {

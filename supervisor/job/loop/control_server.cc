@@ -33,6 +33,7 @@
 #include "supervisor/programs/policy/job_policy.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"
+#include "protocol/base/pidfd.h"
 
 namespace omx {
 
@@ -46,7 +47,7 @@ uint64_t passed(steady_clock::time_point since, auto unit) {
 }
 
 // Whether there is such a process, still.
-bool is_leader(HomePid pid) { return UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0))).valid(); }
+bool is_leader(HomePid pid) { return open_pidfd(pid.value).valid(); }
 
 // Whether a write has been done in part shows only when its thread stops. False: no thread is blocked in one.
 bool interrupt_writers(DeputyProcess& p) {
@@ -192,10 +193,9 @@ void ControlServer::order_checkpoint(uint64_t client, Process* p) {
 
 // A mover answers, with the rights of this supervisor. So a caller in a sandbox is marked as such.
 void ControlServer::on_library(int socket, std::string_view request) {
-    ucred peer{};
-    socklen_t size = sizeof peer;
-    if (getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &size) < 0) return;
-    HomePid pid(peer.pid);
+    auto peer = peer_credentials(socket);
+    if (!peer) return;
+    HomePid pid(peer->pid);
     auto p = table_.process(pid);
     bool has_fewer_rights = TaskStatus(pid).number("NoNewPrivs") != TaskStatus(HomePid(getpid())).number("NoNewPrivs");
     if (auto subject = asks_for_inheritance(request)) return send_job_of(*subject, socket, !has_fewer_rights);
@@ -203,7 +203,7 @@ void ControlServer::on_library(int socket, std::string_view request) {
     policy_.reread();
     JobOptions options = setup_;
     options.rules = policy_.rules();
-    LibraryRequest asked{peer.pid, has_fewer_rights || (p && p->steering.confinement), std::string(request)};
+    LibraryRequest asked{peer->pid, has_fewer_rights || (p && p->steering.confinement), std::string(request)};
     if (auto started = start_mover(asked, options, socket); !started) answer_library(socket, std::unexpected(started.error()));
 }
 

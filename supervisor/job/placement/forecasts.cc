@@ -3,7 +3,6 @@
 #include <fcntl.h>
 
 #include "loader/os/local_files.h"
-#include "protocol/base/unique_fd.h"
 #include "supervisor/base/os/cache_directory.h"
 
 namespace omx {

@@ -6,8 +6,6 @@
 
 #include <algorithm>
 
-#include "protocol/security/hex.h"
-
 namespace omx {
 namespace {
 

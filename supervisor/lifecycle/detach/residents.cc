@@ -1,8 +1,5 @@
 #include "supervisor/lifecycle/detach/residents.h"
 
-#include <poll.h>
-#include <sys/syscall.h>
-
 #include <algorithm>
 
 #include "loader/os/task_stat.h"
@@ -11,28 +8,24 @@
 #include "supervisor/links/control/control_socket.h"
 #include "supervisor/process/records/new_program.h"
 #include "supervisor/process/tracing/seizing.h"
+#include "supervisor/base/counters/job_tally.h"
+#include "protocol/base/pidfd.h"
 
 namespace omx {
 
 using namespace std::chrono;
 
 namespace {
-uint64_t age_ms(HomePid pid) {
-    timespec now{};
-    clock_gettime(CLOCK_BOOTTIME, &now);
-    auto began_ms = static_cast<int64_t>(TaskStat(pid)[TaskStat::began]) * 1000 / sysconf(_SC_CLK_TCK);
-    return static_cast<uint64_t>(std::max<int64_t>(0, now.tv_sec * 1000 + now.tv_nsec / 1'000'000 - began_ms));
-}
+uint64_t age_ms(HomePid pid) { return KnownProcess{pid, TaskStat(pid)[TaskStat::began]}.age_ms(); }
 }  // namespace
 
 // Null: it has ended.
 Residents::Resident* Residents::watch(HomePid pid) {
-    UniqueFd end(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
-    pollfd ended{end.get(), POLLIN, 0};
-    if (!end || poll(&ended, 1, 0) != 0) return nullptr;
-    loop_.watch_readable(end.get(), [this, pid, ended] {
+    auto end = open_pidfd(pid.value);
+    if (await_exit(end.get(), Deadline())) return nullptr;
+    loop_.watch_readable(end.get(), [this, pid, fd = end.get()] {
         // The pidfd can also wake us when a thread's exec replaces the main thread.
-        if (auto again = ended; poll(&again, 1, 0) != 0) remove(pid);
+        if (await_exit(fd, Deadline())) remove(pid);
     });
     return &residents_.emplace(pid, Resident{.end = std::move(end)}).first->second;
 }

@@ -5,7 +5,6 @@
 #include <linux/sched.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 
 #include <algorithm>
@@ -30,6 +29,7 @@
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
+#include "protocol/base/pidfd.h"
 
 namespace omx {
 
@@ -292,7 +292,7 @@ void Lifecycle::take_memfd(Thread& t, const user_regs_struct& regs) {
     bool is_aside = regs.rip == blob_address(omx_blob_made_memfd_aside);
     if (fd == -EMFILE && !is_aside && make_room_for_memfd(t, regs)) return tracee::resume(t.tid), void();
     if (fd < 0) return give_up(fmt::format("a deputy can't make its slots: {}", strerror(static_cast<int>(-fd))));
-    p.pidfd = UniqueFd(static_cast<int>(syscall(SYS_pidfd_open, p.pid.value, 0)));
+    p.pidfd = open_pidfd(p.pid.value);
     if (!p.pidfd && errno == EMFILE) return give_up("its supervisor has no descriptor left (ulimit -Hn)");
     UniqueFd memfd(is_aside ? open(fmt::format("/proc/{}/task/{}/fd/{}", p.pid.value, p.ids.find(static_cast<pid_t>(regs.r14)).value, fd).c_str(), O_RDWR | O_CLOEXEC)
                             : static_cast<int>(syscall(SYS_pidfd_getfd, p.pidfd.get(), fd, 0)));

@@ -6,7 +6,6 @@
 // dies, threads of the parent that wait for children are stopped; calls of the parent's guest that come now are kept.
 // Then the parent's own deputy, the caller's thread, reaps the child, and takes a SIGCHLD that is pending because it is
 // blocked. One that is not blocked is seen at its delivery stop, like every signal, and goes no further.
-#include <sys/syscall.h>
 #include <sys/wait.h>
 
 #include <algorithm>
@@ -19,6 +18,7 @@
 #include "supervisor/lifecycle/tasks/termination.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
+#include "protocol/base/pidfd.h"
 
 namespace omx {
 
@@ -40,7 +40,7 @@ void Lifecycle::on_undo(const UndoFrame& frame) {
     caller->process->undo = {.child = child->pid, .child_id = child->ids.own_id(), .caller = caller->tid, .stopped = {}};
     child->state.on_guest_gone(), child->state.begin_exit();
     child->undone_by = caller->process->pid;
-    syscall(SYS_pidfd_send_signal, child->pidfd.get(), SIGKILL, nullptr, 0);
+    send_signal(child->pidfd.get(), SIGKILL);
 }
 
 // The node has asked for a thread ahead of its guest, which made another call. Its maker hasn't come to it yet, or it is

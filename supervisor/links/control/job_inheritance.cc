@@ -6,7 +6,6 @@
 
 #include "policy/files/policy_files.h"
 #include "protocol/base/descriptor_io.h"
-#include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "supervisor/base/options/reasons.h"
 #include "supervisor/links/control/control.h"

@@ -8,7 +8,6 @@
 #include "loader/os/task_status.h"
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/present.h"
-#include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 
 namespace omx {
@@ -65,18 +64,17 @@ uint32_t SupervisorGroup::raise_most_cpus(uint32_t cpus) {
 Result<GroupSetup> SupervisorGroup::add_member() {
     if (!table_) OMX_TRY(found());
     if (!table_) return fail(kLeaderHasEnded);
-    auto ends = make_socket_pair(SOCK_STREAM | SOCK_NONBLOCK);
-    auto door = ends ? make_socket_pair(SOCK_SEQPACKET) : std::unexpected(ends.error());
-    if (!door) return std::unexpected(door.error());
+    auto ends = OMX_VALUE(make_socket_pair(SOCK_STREAM | SOCK_NONBLOCK));
+    auto door = OMX_VALUE(make_socket_pair(SOCK_SEQPACKET));
     GroupSetup setup{.table = duplicate(table_->fd()),
-                     .door = std::move(door->second),
-                     .channel = std::move(ends->second),
+                     .door = std::move(door.second),
+                     .channel = std::move(ends.second),
                      .leader = leader_};
     if (!setup.table) return fail_errno("there is no descriptor for another supervisor");
     auto id = table_->reserve();
     if (!id) return std::unexpected(id.error());
     setup.id = *id;
-    open_channel(*id, std::move(ends->first), std::move(door->first));
+    open_channel(*id, std::move(ends.first), std::move(door.first));
     return setup;
 }
 
@@ -88,11 +86,10 @@ void SupervisorGroup::open_channel(SupervisorId id, UniqueFd socket, UniqueFd do
 }
 
 Result<PeerConnection> SupervisorGroup::connect(SupervisorId to, HomePid pid) {
-    auto stream = make_socket_pair(SOCK_STREAM | SOCK_NONBLOCK);
-    auto parcels = stream ? make_socket_pair(SOCK_SEQPACKET) : std::unexpected(stream.error());
-    if (!parcels) return std::unexpected(parcels.error());
-    OMX_TRY(pass_connection(to, pid, {std::move(stream->second), std::move(parcels->second)}));
-    return PeerConnection{std::move(stream->first), std::move(parcels->first)};
+    auto stream = OMX_VALUE(make_socket_pair(SOCK_STREAM | SOCK_NONBLOCK));
+    auto parcels = OMX_VALUE(make_socket_pair(SOCK_SEQPACKET));
+    OMX_TRY(pass_connection(to, pid, {std::move(stream.second), std::move(parcels.second)}));
+    return PeerConnection{std::move(stream.first), std::move(parcels.first)};
 }
 
 Status SupervisorGroup::pass_connection(SupervisorId to, HomePid pid, PeerConnection ends) {

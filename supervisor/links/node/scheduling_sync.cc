@@ -12,16 +12,11 @@
 #include "supervisor/process/open_files/kept_files.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
+#include "protocol/base/clocks.h"
 
 namespace omx {
 
 using namespace std::chrono;
-
-static nanoseconds own_cpu_time() {
-    timespec used{};
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
-    return seconds(used.tv_sec) + nanoseconds(used.tv_nsec);
-}
 
 void SchedulingSync::follow_scheduling(Thread& caller, const HomeCall& call) {
     constexpr int kIoprioOfThread = 1;                             // IOPRIO_WHO_PROCESS
@@ -54,12 +49,12 @@ void SchedulingSync::tell_scheduling(Thread& t) {
 // As long as anything is away: for what changes without a word to us.
 void SchedulingSync::look_at_scheduling() {
     constexpr int kShareOfTime = 1000;
-    auto began = own_cpu_time();           // By the wall clock, one preemption would delay the next look by minutes.
+    auto began = thread_cpu_time();           // By the wall clock, one preemption would delay the next look by minutes.
     for (auto& [tid, t] : table_.threads()) tell_scheduling(*t);
     for (auto& [pid, p] : table_.processes())
         if (kept_.has_removed(pid) || kept_.has_changed(pid)) hooks_.ask_what_is_mapped(*p);
     if (table_.count_away() == 0) return;
-    auto pause = std::max<nanoseconds>(seconds(1), kShareOfTime * (own_cpu_time() - began));
+    auto pause = std::max<nanoseconds>(seconds(1), kShareOfTime * (thread_cpu_time() - began));
     scheduling_look_.ring_in(pause);
 }
 

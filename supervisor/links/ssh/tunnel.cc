@@ -67,10 +67,9 @@ public:
 
 private:
     Status open() {
-        auto address = Address::parse(tunnel_address(id_, place_));
-        auto listener = address ? listen_on(*address) : std::unexpected(address.error());
-        if (!listener) return std::unexpected(listener.error());
-        listener_ = std::move(*listener);
+        auto address = OMX_VALUE(Address::parse(tunnel_address(id_, place_)));
+        auto listener = OMX_VALUE(listen_on(address));
+        listener_ = std::move(listener);
         // ssh can prompt only from the terminal's foreground process group.
         bool prompts = has_terminal();
         if (!prompts) setsid();

@@ -1,11 +1,11 @@
 #include "supervisor/migration/between_nodes/deputy_handovers.h"
 
 #include <sys/socket.h>
-#include <sys/syscall.h>
 
 #include "loader/os/task_status.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/masks.h"
+#include "protocol/base/pidfd.h"
 #include "supervisor/lifecycle/detach/handed_process.h"
 #include "supervisor/lifecycle/tasks/termination.h"
 #include "supervisor/links/control/handover_lock.h"
@@ -115,8 +115,7 @@ void DeputyHandovers::finish(Transit transit, bool is_taken) {
     } else {
         p.state.end_handover();
         auto dies = [](const TaskStatus& s) { return s.has_ended() || (s.pending() & bit(SIGKILL)); };
-        if (!take_hold(transit.threads) && !dies(TaskStatus(pid)) &&
-            syscall(SYS_pidfd_send_signal, p.pidfd.get(), SIGKILL, nullptr, 0) == 0)
+        if (!take_hold(transit.threads) && !dies(TaskStatus(pid)) && send_signal(p.pidfd.get(), SIGKILL))
             report_.say(fmt::format("process {} was ended, because no supervisor can trace it any more", pid.value));
     }
     // Forgetting the last thread ends the old guest.
@@ -134,7 +133,7 @@ std::vector<ParkedThread> DeputyHandovers::take(Parcel& parcel, RelayedState& st
     auto get = [&](auto&... fields) { parcel.get(fields...); };
     get(handed, threads, state);
     auto slots = SlotMemory::load(parcel);
-    UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, handed.pid.value, 0)));
+    auto pidfd = open_pidfd(handed.pid.value);
     if (!slots || !pidfd || table_.process(handed.pid) || !is_same_process(handed)) return {};
     if (!take_hold(threads)) {
         std::erase_if(threads, [](const auto& thread) { return !thread.status; });

@@ -2,10 +2,10 @@
 
 #include <sys/prctl.h>
 #include <sys/socket.h>
-#include <sys/syscall.h>
 
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/pidfd.h"
 #include "supervisor/process/tracing/borrowed_thread.h"
 #include "supervisor/process/tracing/deputy_injector.h"
 #include "supervisor/programs/policy/landlock.h"
@@ -16,7 +16,7 @@ namespace {
 // The process makes the ruleset, and the supervisor fills it through a copy of the descriptor.
 Status fill_and_enforce(CallInjector& calls, HomePid pid, int ruleset, const Confinement& wanted,
                         HandledAccess handled) {
-    UniqueFd process(static_cast<int>(syscall(SYS_pidfd_open, pid.value, 0)));
+    auto process = open_pidfd(pid.value);
     auto copy = get_descriptor(process.get(), pid, ruleset);
     if (!copy) return fail_errno("pidfd_getfd");
     OMX_TRY(grant_all_but(copy.get(), pid, wanted, handled));

@@ -26,15 +26,13 @@ constexpr uint64_t kOfFiles =
 // Listing stays free, because denying it would also deny it for every directory above.
 constexpr uint64_t kOfVersion2 = (2 * LANDLOCK_ACCESS_FS_REFER - 1) & ~LANDLOCK_ACCESS_FS_READ_DIR;
 
-fs::path without_last_slash(const fs::path& path) { return path.has_filename() ? path : path.parent_path(); }
-
 Result<fs::path> resolved(const std::string& given) {
     auto text = with_home(given);
     if (!text) return std::unexpected(text.error());
     std::error_code error;
     auto path = fs::weakly_canonical(*text, error);
     if (error) path = fs::path(*text).lexically_normal();
-    return without_last_slash(path);
+    return path.has_filename() ? path : path.parent_path();
 }
 
 struct GrantedFile {
@@ -145,14 +143,6 @@ std::shared_ptr<void> find_granted_files(HomePid pid, const Confinement& wanted,
     // Each confinement has threads of its own, because they may depend on different servers.
     return FileThreads::of_this_process().run(kLandlockWalker - wanted.fingerprint() % 1024, find, offer) ? found
                                                                                                           : nullptr;
-}
-
-bool denies_path(const std::string& value, const std::string& file) {
-    auto given = with_home(value);
-    auto denied =
-        given && !is_local_path(*given) ? without_last_slash(fs::path(*given).lexically_normal()) : resolved(value);
-    auto path = resolved(file);
-    return !denied || !path || std::ranges::mismatch(*denied, *path).in1 == denied->end();
 }
 
 }  // namespace omx

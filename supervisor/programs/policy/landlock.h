@@ -16,9 +16,6 @@ struct HandledAccess {
 // Both are 0 if Landlock has nothing to add. It fails if the kernel cannot enforce the confinement.
 Result<HandledAccess> access_handled_for(const Confinement&);
 
-// Whether a value of deny-paths covers this file. Links on a file server are not followed.
-bool denies_path(const std::string& value, const std::string& file);
-
 // Landlock only grants. So each entry of each directory above a denied path gets a rule, but for that path.
 Status grant_all_but(int ruleset, HomePid, const Confinement&, HandledAccess);
 

@@ -8,13 +8,13 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
-#include <sys/syscall.h>
 
 #include <algorithm>
 
 #include "loader/dump/held_files.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/pidfd.h"
 #include "protocol/base/stderr.h"
 #include "supervisor/saving/dump/kernel_objects.h"
 #include "supervisor/saving/dump/process_census.h"
@@ -95,7 +95,7 @@ private:
     // Until `assign`, a descriptor's file is an index of `held_`.
     Status collect(SavedProcess& process) {
         pid_t pid = process.home_pid;
-        UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
+        auto pidfd = open_pidfd(pid);
         for (const auto& [link, number] : descriptors_by_name(HomeTid(pid))) {
             HeldFile file{UniqueFd(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), number, 0))), pid, number,
                           link, read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid, number))};

@@ -2,11 +2,11 @@
 
 #include <sched.h>
 #include <sys/mman.h>
-#include <sys/syscall.h>
 
 #include "loader/dump/held_files.h"
 #include "loader/os/cpu_usage.h"
 #include "protocol/base/child_process.h"
+#include "protocol/base/pidfd.h"
 #include "protocol/security/hex.h"
 #include "supervisor/saving/dump/process_census.h"
 #include "supervisor/saving/file/file_digests.h"
@@ -26,7 +26,7 @@ std::optional<JobPast> past_kept_by(HomePid init) {
 
 // Only a process inside the namespace can learn that. 0 if none can get there.
 pid_t next_pid_beside(HomePid init) {
-    const UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, init.value, 0)));
+    const auto pidfd = open_pidfd(init.value);
     auto answer = ask_child([&]() -> std::string {
         if (setns(pidfd.get(), CLONE_NEWPID) < 0 && setns(pidfd.get(), CLONE_NEWUSER | CLONE_NEWPID) < 0) return "";
         return ask_child([] { return std::to_string(getpid()); }).value_or(ChildAnswer()).text;

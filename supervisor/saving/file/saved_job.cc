@@ -9,6 +9,7 @@
 #include "loader/image/image_check.h"
 #include "loader/os/cpu.h"
 #include "loader/os/cpu_usage.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/machine_directory.h"
 #include "protocol/security/hex.h"
@@ -87,11 +88,6 @@ Result<SavedJob> SavedJob::decode(View bytes, uint32_t version) {
 }
 
 SavedMachine describe_machine(int64_t monotonic_ahead_ns, int64_t boottime_ahead_ns) {
-    auto now_ns = [](clockid_t clock) {
-        timespec now{};
-        clock_gettime(clock, &now);
-        return now.tv_sec * 1'000'000'000 + now.tv_nsec;
-    };
     utsname system{};
     uname(&system);
     auto boot_id = read_proc_file("/proc/sys/kernel/random/boot_id");
@@ -101,10 +97,10 @@ SavedMachine describe_machine(int64_t monotonic_ahead_ns, int64_t boottime_ahead
             .release = version_line(),
             .cpu = cpu_features(),
             .cpus = static_cast<uint32_t>(sysconf(_SC_NPROCESSORS_ONLN)),
-            .realtime_ns = now_ns(CLOCK_REALTIME),
-            .monotonic_ns = now_ns(CLOCK_MONOTONIC) + monotonic_ahead_ns,
-            .raw_ns = now_ns(CLOCK_MONOTONIC_RAW) + monotonic_ahead_ns,
-            .boottime_ns = now_ns(CLOCK_BOOTTIME) + boottime_ahead_ns};
+            .realtime_ns = read_clock(CLOCK_REALTIME).count(),
+            .monotonic_ns = read_clock(CLOCK_MONOTONIC).count() + monotonic_ahead_ns,
+            .raw_ns = read_clock(CLOCK_MONOTONIC_RAW).count() + monotonic_ahead_ns,
+            .boottime_ns = read_clock(CLOCK_BOOTTIME).count() + boottime_ahead_ns};
 }
 
 std::array<int64_t, 2> clock_offsets_of(const std::string& process) {

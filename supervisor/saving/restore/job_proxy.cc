@@ -3,16 +3,17 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <sys/signalfd.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 
 #include <algorithm>
 #include <csignal>
 
+#include "protocol/base/pidfd.h"
+
 namespace omx {
 
 JobProxy::JobProxy(const SavedJob& job, HomePid root, HomePid foreground)
-    : root_(static_cast<int>(syscall(SYS_pidfd_open, root.value, 0))), group_(getpgid(root.value)) {
+    : root_(open_pidfd(root.value)), group_(getpgid(root.value)) {
     sigset_t passed;
     sigemptyset(&passed);
     for (int signal :
@@ -62,7 +63,7 @@ void JobProxy::pass_on(int signal, bool is_from_terminal) {
     if (is_for_group && group_ > 0 && group_ != getpgrp())
         kill(-group_, signal);
     else if (!is_from_terminal)
-        syscall(SYS_pidfd_send_signal, root_.get(), signal, nullptr, 0);
+        send_signal(root_.get(), signal);
 }
 
 // Whoever has sent SIGSTOP to the root will continue that, and not this process.

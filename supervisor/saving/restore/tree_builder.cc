@@ -1,6 +1,5 @@
 #include "supervisor/saving/restore/tree_builder.h"
 
-#include <poll.h>
 #include <sched.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -9,6 +8,7 @@
 
 #include "loader/image/vector_state.h"
 #include "loader/os/cpu.h"
+#include "protocol/base/pidfd.h"
 #include "supervisor/saving/restore/memory_restore.h"
 
 namespace omx {
@@ -78,10 +78,9 @@ private:
     void end_helpers_and_zombies() {
         for (auto [pid, parent] : std::views::reverse(to_end_)) {
             const auto* zombie = saved_.contains(pid) ? saved_[pid] : nullptr;
-            UniqueFd pidfd(static_cast<int>(syscall(SYS_pidfd_open, pid, 0)));
+            const auto pidfd = open_pidfd(pid);
             made_.at(pid).end(zombie ? zombie->wait_status : 0);
-            pollfd ended{pidfd.get(), POLLIN, 0};
-            if (pidfd) poll(&ended, 1, -1);
+            await_exit(pidfd.get());
             if (parent)
                 made_.at(parent).calls.call(SYS_waitid, P_PID, pid, 0, WEXITED | __WALL | (zombie ? WNOWAIT : 0));
         }

@@ -1,4 +1,4 @@
-#include "protocol/cluster/udp_address.h"
+#include "protocol/transport/udp_address.h"
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
