@@ -6,12 +6,12 @@
 
 #include <ctime>
 #include <filesystem>
-#include <fstream>
 
 #include "loader/dump/held_files.h"
 #include "loader/dump/mapped_files.h"
 #include "loader/os/access_time.h"
 #include "loader/os/local_files.h"
+#include "loader/procfs/descriptor_info.h"
 #include "protocol/base/file_systems.h"
 #include "protocol/base/pidfd.h"
 
@@ -24,8 +24,8 @@ constexpr f_owner_ex kMark{.type = F_OWNER_PGRP, .pid = 0};
 int access_mode(int fd) { return fcntl(fd, F_GETFL) & O_ACCMODE; }
 
 bool have_one_inode(int one, int other) {
-    struct stat x, y;
-    return cached_stat(one, x) && cached_stat(other, y) && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
+    const auto id = cached_id_of(one);
+    return id && id == cached_id_of(other);
 }
 
 // A mark outlasts munmap, and the file may have been mapped through another open file since. A lock is not worth that
@@ -33,10 +33,7 @@ bool have_one_inode(int one, int other) {
 bool is_marked_and_unlocked(int fd) {
     f_owner_ex owner{};
     if (fcntl(fd, F_GETOWN_EX, &owner) < 0 || owner.type != kMark.type || owner.pid != kMark.pid) return false;
-    std::ifstream facts(fmt::format("/proc/self/fdinfo/{}", fd));
-    for (std::string line; std::getline(facts, line);)
-        if (line.starts_with("lock:")) return false;  // POSIX locks are the process's, and are not listed for us
-    return true;
+    return DescriptorInfo(fd).locks().empty();  // POSIX locks are the process's, and are not listed for us.
 }
 
 }  // namespace

@@ -5,11 +5,11 @@
 
 #include <algorithm>
 
-#include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
+#include "loader/procfs/descriptor_info.h"
 #include "protocol/base/pidfd.h"
 #include "supervisor/base/os/file_lease.h"
 #include "supervisor/base/slow_io/file_threads.h"
@@ -37,12 +37,6 @@ bool leads_to(const std::string& path, FileId id) {
     return stat_local_file(path, facts, mounts) && FileId{facts.st_dev, facts.st_ino} == id;
 }
 
-int64_t listed_offset(FileHolder holder) {
-    constexpr std::string_view kLabel = "pos:";
-    auto info = read_proc_file(fmt::format("/proc/{}/fdinfo/{}", holder.pid.value, holder.fd));
-    return info.starts_with(kLabel) ? std::strtoll(&info[kLabel.size()], nullptr, 10) : -1;
-}
-
 // A sharer may hold the offset's lock while it waits for a page from a server of the job.
 bool may_seek_now(const TrackedOffset& offset) {
     if (offset.served || !job_may_have_file_server()) return true;
@@ -59,9 +53,7 @@ struct Truncation {
 
 Truncation prepare_truncation(AppendedFile& file, FileId id, const FileChanges::Borrow& borrow) {
     auto fd = borrow(file.number);
-    struct stat facts{};
-    bool is_open = fd && fstat(fd.get(), &facts) == 0 && FileId{facts.st_dev, facts.st_ino} == id &&
-                   SharedFiles::may_write(fd.get());
+    bool is_open = fd && cached_id_of(fd.get()) == id && SharedFiles::may_write(fd.get());
     if (!is_open)
         fd.reset(open(fmt::format("/proc/self/fd/{}", file.path.get()).c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
     auto lease = fd ? FileLease::take(fd.get(), F_WRLCK) : nullptr;
@@ -92,10 +84,12 @@ bool AppendedFile::is_written_by_others() const {
 }
 
 int64_t offset_in(int file) {
-    return job_may_have_file_server() ? listed_offset({HomePid(getpid()), file}) : lseek(file, 0, SEEK_CUR);
+    return job_may_have_file_server() ? DescriptorInfo(file).offset() : lseek(file, 0, SEEK_CUR);
 }
 
-int64_t TrackedOffset::actual() const { return served ? listed_offset(*served) : offset_in(file.get()); }
+int64_t TrackedOffset::actual() const {
+    return served ? DescriptorInfo(served->pid, served->fd).offset() : offset_in(file.get());
+}
 
 // Such a seek asks no server, but the close of the copy does.
 int64_t TrackedOffset::seek(int64_t offset, int whence) const {
@@ -108,9 +102,7 @@ int64_t TrackedOffset::seek(int64_t offset, int whence) const {
         copy = static_cast<int>(syscall(SYS_pidfd_getfd, process.get(), holder.fd, 0));
         now = lseek(copy, offset, whence);
     });
-    struct stat facts{};
-    cached_stat(file.get(), facts);
-    if (copy >= 0) threads.close_later(facts.st_dev, copy);
+    if (copy >= 0) threads.close_later(cached_id_of(file.get()).value_or(FileId()).device, copy);
     return now;
 }
 
@@ -149,9 +141,7 @@ AppendedFile* FileChanges::track_size(int file, FileId id, int64_t size, Private
 
 void FileChanges::rely_on(const std::vector<Sleeper>& sleepers, int file) {
     bool can_only_write = (fcntl(file, F_GETFL) & O_ACCMODE) == O_WRONLY;
-    struct stat facts{};
-    cached_stat(file, facts);
-    FileId id{facts.st_dev, facts.st_ino};
+    const auto id = cached_id_of(file).value_or(FileId());
     for (const auto& sleeper : sleepers) {
         auto is_known = [&](const Sharer& known) {
             return known.process.pid() == sleeper.pid() && known.can_only_write == can_only_write && known.id == id &&

@@ -251,7 +251,7 @@ void Dispatcher::resume_queue() {
         auto* p = table_.process(held.pid);
         if (held.in_queue == QueueStanding::none || !p || !p->balanced) continue;
         double now = monotonic_seconds();
-        HomePid parent(static_cast<pid_t>(TaskStatus(p->pid).number("PPid").value_or(0)));
+        auto parent = parent_of(p->pid);
         if (table_.process(parent)) tasks_.on_fork(parent, p->pid, now);
         tasks_.on_exec(p->pid, program_key(p->pid, p->program), 0, now);
         held.in_queue == QueueStanding::waiting ? to_hold_again_.insert(p->pid).second : enqueue_again(*p, true);

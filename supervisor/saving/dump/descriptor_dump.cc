@@ -12,8 +12,8 @@
 #include <algorithm>
 
 #include "loader/dump/held_files.h"
-#include "loader/os/cpu_usage.h"
 #include "loader/os/task_status.h"
+#include "loader/procfs/descriptor_info.h"
 #include "protocol/base/pidfd.h"
 #include "protocol/base/stderr.h"
 #include "supervisor/saving/dump/kernel_objects.h"
@@ -27,7 +27,8 @@ struct HeldFile {
     UniqueFd copy;
     pid_t home_pid = 0;
     int number = 0;
-    std::string link, info;
+    std::string link;
+    DescriptorInfo info;
     struct stat facts{};
     SavedOpenFile saved;
     std::string leads_out;  // What it is, if it can only be a stream of `omxsup restore`.
@@ -98,14 +99,14 @@ private:
         auto pidfd = open_pidfd(pid);
         for (const auto& [link, number] : descriptors_by_name(HomeTid(pid))) {
             HeldFile file{UniqueFd(static_cast<int>(syscall(SYS_pidfd_getfd, pidfd.get(), number, 0))), pid, number,
-                          link, read_proc_file(fmt::format("/proc/{}/fdinfo/{}", pid, number))};
+                          link, DescriptorInfo(HomePid(pid), number)};
             if (!file.copy || fstat(file.copy.get(), &file.facts) < 0)
                 return refuse(pid, number, fail_errno("out of reach").error().what);
-            auto flags = static_cast<int32_t>(number_in(file.info, "flags", 8));
-            if ((flags & O_ASYNC) || file.info.contains(" LEASE "))
+            auto flags = file.info.flags();
+            if ((flags & O_ASYNC) || file.info.text().contains(" LEASE "))
                 return refuse(pid, number, "set up to send signals");
-            file.saved = {.flags = flags & ~O_CLOEXEC, .offset = static_cast<int64_t>(number_in(file.info, "pos"))};
-            file.watched = epoll_items_in(file.info);
+            file.saved = {.flags = flags & ~O_CLOEXEC, .offset = file.info.offset()};
+            file.watched = epoll_items_in(file.info.text());
             SavedDescriptor descriptor{number, static_cast<uint32_t>(held_.size()), (flags & O_CLOEXEC) != 0};
             for (const auto& lock : locks_in(file.info))
                 (lock.kind == SavedLock::Kind::of_process ? descriptor.locks : file.saved.locks).push_back(lock);
@@ -305,8 +306,7 @@ private:
         if (at_its_start != StandardStreams()) standard_streams_.push_back(at_its_start);
         for (const auto& process : job_.processes)
             standard_streams_.push_back(standard_streams_of(HomePid(process.home_pid)));
-        standard_streams_.push_back(
-            standard_streams_of(HomePid(static_cast<pid_t>(TaskStatus(first).number("PPid").value_or(0)))));
+        standard_streams_.push_back(standard_streams_of(parent_of(first)));
     }
 
     // Of two, nothing would tell which is stdout.

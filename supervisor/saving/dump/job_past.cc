@@ -1,15 +1,14 @@
 #include "supervisor/saving/dump/job_past.h"
 
 #include <sched.h>
-#include <sys/mman.h>
 
 #include "loader/dump/held_files.h"
 #include "loader/os/cpu_usage.h"
 #include "protocol/base/child_process.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/pidfd.h"
 #include "protocol/security/hex.h"
 #include "supervisor/saving/dump/process_census.h"
-#include "supervisor/saving/file/file_digests.h"
 
 namespace omx {
 namespace {
@@ -49,18 +48,14 @@ JobPast past_of(const SavedJob& job, const JobIdentity& identity) {
     }
     // The kernel gives out pids in order.
     auto latest =
-        init.value
-            ? next_pid_beside(init)
-            : static_cast<pid_t>(std::strtol(read_proc_file("/proc/sys/kernel/ns_last_pid").c_str(), nullptr, 10));
+        init.value ? next_pid_beside(init) : static_cast<pid_t>(kernel_setting("/proc/sys/kernel/ns_last_pid", 0));
     if (latest) past->pids.back().last = latest;
     if (past->pids.size() > kMostRanges) past->pids.erase(past->pids.begin());
     return *past;
 }
 
 UniqueFd file_with_past(const JobPast& past) {
-    UniqueFd file(memfd_create(kPastName, MFD_CLOEXEC));
-    std::ignore = write_fully(file.get(), to_bytes(past), 0);
-    return file;
+    return make_memory_file(kPastName, to_bytes(past)).value_or(UniqueFd());
 }
 
 }  // namespace omx

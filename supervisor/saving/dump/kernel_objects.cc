@@ -16,7 +16,6 @@
 
 #include <sstream>
 
-#include "loader/os/cpu_usage.h"
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/saving/dump/process_census.h"
@@ -32,19 +31,19 @@ T socket_option(int fd, int name) {
     return value;
 }
 
-timespec time_in(const std::string& info, std::string_view field) {
-    std::istringstream words{std::string(field_in(info, field))};
+timespec time_in(const DescriptorInfo& info, std::string_view field) {
+    std::istringstream words{std::string(field_in(info.text(), field))};
     timespec time{};
     char mark = 0;
     words >> mark >> time.tv_sec >> mark >> time.tv_nsec;
     return time;
 }
 
-SavedTimerFd read_timer(const std::string& info) {
+SavedTimerFd read_timer(const DescriptorInfo& info) {
     constexpr long kSecond = 1'000'000'000;
-    SavedTimerFd timer{static_cast<int32_t>(number_in(info, "clockid")), false, time_in(info, "it_value"),
-                       time_in(info, "it_interval"), number_in(info, "ticks")};
-    timer.is_absolute = timer.clock == CLOCK_REALTIME && (number_in(info, "settime flags", 8) & TFD_TIMER_ABSTIME) &&
+    SavedTimerFd timer{static_cast<int32_t>(info.number("clockid")), false, time_in(info, "it_value"),
+                       time_in(info, "it_interval"), info.number("ticks")};
+    timer.is_absolute = timer.clock == CLOCK_REALTIME && (info.number("settime flags", 8) & TFD_TIMER_ABSTIME) &&
                         (timer.value.tv_sec || timer.value.tv_nsec);
     timespec now{};
     if (timer.is_absolute) clock_gettime(CLOCK_REALTIME, &now);
@@ -54,9 +53,9 @@ SavedTimerFd read_timer(const std::string& info) {
 }
 
 // Before Linux 6.5 only a read shows whether it is a semaphore. The job is frozen, and the count is put back.
-SavedEventFd read_counter(int fd, const std::string& info) {
-    auto count = number_in(info, "eventfd-count", 16);
-    if (!field_in(info, "eventfd-semaphore").empty()) return {count, number_in(info, "eventfd-semaphore") != 0};
+SavedEventFd read_counter(int fd, const DescriptorInfo& info) {
+    auto count = info.number("eventfd-count", 16);
+    if (!field_in(info.text(), "eventfd-semaphore").empty()) return {count, info.number("eventfd-semaphore") != 0};
     auto take = [fd] {
         eventfd_t value = 0;
         iovec into{&value, sizeof value};
@@ -159,8 +158,7 @@ Result<SavedSocketEnd> read_socket_end(int fd, const UnixSocket& socket) {
     SavedSocketEnd end{socket_option<int>(fd, SO_SNDBUF),       socket_option<int>(fd, SO_RCVBUF),
                        socket_option<int>(fd, SO_PASSCRED),     socket_option<timeval>(fd, SO_SNDTIMEO),
                        socket_option<timeval>(fd, SO_RCVTIMEO), socket.shutdown};
-    if (number_in(read_proc_file(fmt::format("/proc/self/fdinfo/{}", fd)), "scm_fds"))
-        return fail_for_now("a socket in which descriptors are under way");
+    if (DescriptorInfo(fd).number("scm_fds")) return fail_for_now("a socket in which descriptors are under way");
     // A peek at an empty socket would take its pending error.
     if (socket.type != SOCK_DGRAM && !socket.waiting) return end;
     int before = socket_option<int>(fd, SO_PEEK_OFF), start = 0;
@@ -202,30 +200,22 @@ bool is_terminal(const struct stat& facts) {
            ((kind >= 136 && kind <= 143) || (kind == 4 && unit < 64) || (kind == 5 && unit < 2));
 }
 
-Result<SavedObject> read_anonymous_inode(int fd, const std::string& link, const std::string& info) {
+Result<SavedObject> read_anonymous_inode(int fd, const std::string& link, const DescriptorInfo& info) {
     OMX_TRY(check_anonymous_inode(link));
     if (link == kEventFdLink) return read_counter(fd, info);
     if (link == "anon_inode:[timerfd]") return read_timer(info);
-    if (link == "anon_inode:[signalfd]") return SavedSignalFd{number_in(info, "sigmask", 16)};
+    if (link == "anon_inode:[signalfd]") return SavedSignalFd{info.number("sigmask", 16)};
     if (link == "anon_inode:[eventpoll]") return SavedEpoll();
-    return SavedPidFd{static_cast<pid_t>(number_in(info, "NSpid"))};
+    return SavedPidFd{innermost_id_in(info.text(), "NSpid")};
 }
 
-std::vector<SavedLock> locks_in(const std::string& info) {
+std::vector<SavedLock> locks_in(const DescriptorInfo& info) {
+    using enum SavedLock::Kind;
     std::vector<SavedLock> locks;
-    std::istringstream lines(info);
-    for (std::string line; std::getline(lines, line);) {
-        std::istringstream words(line);
-        std::string label, skipped, kind, access, last;
-        SavedLock lock;
-        if (!(words >> label >> skipped >> kind >> skipped >> access >> skipped >> skipped >> lock.start >> last) ||
-            label != "lock:")
-            continue;
-        using enum SavedLock::Kind;
-        lock.kind = kind == "FLOCK" ? flock : kind == "POSIX" ? of_process : of_open_file;
-        lock.is_exclusive = access == "WRITE";
-        lock.length = last == "EOF" ? 0 : std::stoll(last) - lock.start + 1;
-        locks.push_back(lock);
+    for (const auto& lock : info.locks()) {
+        const auto kind = lock.kind == "FLOCK" ? flock : lock.kind == "POSIX" ? of_process : of_open_file;
+        const auto length = lock.last == ListedLock::kEndOfFile ? 0 : lock.last - lock.first + 1;
+        locks.push_back({kind, lock.is_exclusive, lock.first, length});
     }
     return locks;
 }

@@ -3,6 +3,7 @@
 #pragma once
 #include <sys/stat.h>
 
+#include "loader/procfs/descriptor_info.h"
 #include "supervisor/saving/file/saved_files.h"
 
 namespace omx {
@@ -35,8 +36,8 @@ Status check_device(const std::string& link);
 // Unlike isatty, it holds after a hang-up.
 bool is_terminal(const struct stat&);
 // Of an eventfd, timerfd, signalfd, pidfd or epoll, by its link and its fdinfo.
-Result<SavedObject> read_anonymous_inode(int fd, const std::string& link, const std::string& info);
-std::vector<SavedLock> locks_in(const std::string& info);
+Result<SavedObject> read_anonymous_inode(int fd, const std::string& link, const DescriptorInfo&);
+std::vector<SavedLock> locks_in(const DescriptorInfo&);
 std::vector<SavedEpollItem> epoll_items_in(const std::string& info);
 
 }  // namespace omx

@@ -11,15 +11,12 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/words.h"
 #include "supervisor/links/control/control_socket.h"
 #include "supervisor/process/open_files/pid_view.h"
 
 namespace omx {
 namespace {
-
-HomePid pid_field(const TaskStatus& status, std::string_view field) {
-    return HomePid(static_cast<pid_t>(status.number(field).value_or(0)));
-}
 
 bool is_same_place(const std::string& one, const std::string& other) {
     struct stat first{}, second{};
@@ -28,15 +25,14 @@ bool is_same_place(const std::string& one, const std::string& other) {
 }
 
 Status check_surroundings(HomeTid tid, HomePid pid, HomePid first) {
-    static const auto ours = read_proc_file("/proc/self/status");
-    auto its = read_proc_file(fmt::format("/proc/{}/status", tid.value));
+    static const TaskStatus ours{HomePid(getpid())};
+    const TaskStatus its(tid);
     for (const char* field : {"Uid", "Gid", "CapPrm", "CapEff"})
-        if (field_in(its, field) != field_in(ours, field))
+        if (its.field(field) != ours.field(field))
             return fail("it has another user, group or capabilities than this command; save it with its own");
     auto shares = [](int what, pid_t one, pid_t other) { return syscall(SYS_kcmp, one, other, what, 0, 0) == 0; };
-    pid_t parent = static_cast<pid_t>(number_in(its, "PPid"));
     for (int what : {KCMP_FILES, KCMP_FS})
-        if (!shares(what, pid.value, tid.value) || shares(what, pid.value, parent))
+        if (!shares(what, pid.value, tid.value) || shares(what, pid.value, its.pid("PPid").value))
             return fail("it shares its descriptors or its directory in an unusual way");
     if (tid.value != pid.value) return {};
     HomeTid self(getpid()), model(restored_init_of(first).value ? first.value : self.value);
@@ -55,15 +51,14 @@ Status check_surroundings(HomeTid tid, HomePid pid, HomePid first) {
 HomePid restored_init_of(HomePid pid) {
     for (TaskStatus status(pid); status.ids().size() == 2; status = TaskStatus(pid)) {
         if (status.ids().back() == 1) return status.name() == kRestoredInitName ? pid : HomePid();
-        pid = pid_field(status, "PPid");
+        pid = status.pid("PPid");
     }
     return {};
 }
 
-// Of several numbers it gives the last, which for an id is the one that the process sees.
-uint64_t number_in(std::string_view text, std::string_view field, int base) {
+pid_t innermost_id_in(std::string_view text, std::string_view field) {
     auto words = field_in(text, field);
-    return std::strtoull(std::string(words.substr(words.find_last_of(" \t") + 1)).c_str(), nullptr, base);
+    return parse_number<pid_t>(words.substr(words.find_last_of(" \t") + 1)).value_or(0);
 }
 
 std::unexpected<Error> refusal_about(pid_t home_pid, std::string_view text) {
@@ -79,8 +74,8 @@ std::vector<TreeMember> find_tree(const std::vector<HomePid>& seeds, const std::
     for (auto pid : all_processes()) {
         TaskStatus status(pid);
         if (!status.exists() || std::ranges::binary_search(all_supervisors, pid.value)) continue;
-        members[pid] = {pid, pid_field(status, "TracerPid"), status.has_ended() && status.number("Threads") <= 1};
-        children.emplace(parents[pid] = pid_field(status, "PPid"), pid);
+        members[pid] = {pid, status.pid("TracerPid"), status.has_ended() && status.number("Threads") <= 1};
+        children.emplace(parents[pid] = status.pid("PPid"), pid);
         if (supervisors.contains(members[pid].tracer.value)) tops.push_back(pid);
     }
     std::erase_if(tops, [&](HomePid pid) { return !members.contains(pid) || members[pid].is_zombie; });
@@ -113,7 +108,7 @@ Status describe_process(SavedProcess& process, HomePid first) {
     auto directory = fmt::format("/proc/{}/", pid.value);
     auto status = read_proc_file(directory + "status");
     TaskStat stat(pid);
-    auto id = [&](std::string_view field) { return static_cast<pid_t>(number_in(status, field)); };
+    auto id = [&](std::string_view field) { return innermost_id_in(status, field); };
     auto parents_ids = TaskStatus(HomePid(id("PPid"))).ids();
     process.pid = id("NSpid"), process.group = id("NSpgid"), process.session = id("NSsid");
     process.parent = parents_ids.size() == TaskStatus(pid).ids().size() ? parents_ids.back() : 0;
@@ -128,7 +123,7 @@ Status describe_process(SavedProcess& process, HomePid first) {
         return fail("it has ended, and the kernel hides its exit status; try again when its parent has waited for it");
     }
     for (auto tid : tasks_of(pid)) OMX_TRY(check_surroundings(tid, pid, first));
-    process.umask = static_cast<uint32_t>(number_in(status, "Umask", 8));
+    process.umask = static_cast<uint32_t>(field_number(status, "Umask", 8).value_or(0));
     for (size_t i = 0; i < process.limits.size(); i++)
         if (syscall(SYS_prlimit64, pid.value, i, nullptr, &process.limits.at(i)) < 0) return fail_errno("its limits");
     std::error_code error;

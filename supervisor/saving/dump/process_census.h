@@ -32,6 +32,7 @@ HomePid restored_init_of(HomePid);
 
 // "process 12 (make): TEXT"
 std::unexpected<Error> refusal_about(pid_t home_pid, std::string_view text);
-uint64_t number_in(std::string_view text, std::string_view field, int base = 10);
+// Of a field of /proc that has an id for each pid namespace, the one that the process sees.
+pid_t innermost_id_in(std::string_view text, std::string_view field);
 
 }  // namespace omx

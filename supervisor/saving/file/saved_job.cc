@@ -10,6 +10,7 @@
 #include "loader/os/cpu.h"
 #include "loader/os/cpu_usage.h"
 #include "protocol/base/clocks.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/machine_directory.h"
 #include "protocol/security/hex.h"
@@ -90,9 +91,8 @@ Result<SavedJob> SavedJob::decode(View bytes, uint32_t version) {
 SavedMachine describe_machine(int64_t monotonic_ahead_ns, int64_t boottime_ahead_ns) {
     utsname system{};
     uname(&system);
-    auto boot_id = read_proc_file("/proc/sys/kernel/random/boot_id");
     return {.name = machine_name(),
-            .boot_id = boot_id.substr(0, boot_id.find('\n')),
+            .boot_id = first_line("/proc/sys/kernel/random/boot_id"),
             .kernel = std::data(system.release),
             .release = version_line(),
             .cpu = cpu_features(),
