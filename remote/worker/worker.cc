@@ -125,7 +125,7 @@ void Worker::on_frame(const Frame& f) {
             if (!pieces_.on_frame(f.body, [this](auto& named) { delegations_.name_content(named.delegation, named.content); }))
                 session_.link_ended({"home sent a pieces frame that makes no sense", EPROTO});
             return;
-        case FrameType::ping: return fast_path_.on_ping(f);
+        case FrameType::ping: return link_.send(FrameType::pong, f.id, f.body);
         case FrameType::over: return session_.link_ended({"home has said that the job is over", ECONNRESET});
         case FrameType::seen: return;                             // the link has seen to it
         default:

@@ -113,12 +113,12 @@ private:
         {.forward = [this](auto& t, auto& args) { masks_.tell_mask(t), forwarder_.forward(t, 0, SYS_futex, args); },
          .bring_home = [this](auto& p, auto& reason) { source_.bring_home(p, reason, "futex"); },
          .resume_after_fault = [this](auto& t, auto& regs) { signals_.resume_after_fault(t, SIGBUS, regs); }}};
-    FastPath fast_path_{setup_, link_, guests_, one_way_, metadata_};
+    FastPath fast_path_{setup_, guests_, metadata_};
     Journals journals_{setup_, loop_, guests_, one_way_, delegations_, metadata_, descriptors_, files_, fast_path_};
     SyscallForwarder forwarder_{setup_, loop_, link_, guests_, contents_, injector_, session_, one_way_, delegations_,
         timekeeper_, journals_, files_, mappings_, descriptors_, masks_, clones_, restorer_, stops_, source_};
     SignalMasks masks_{link_, guests_, injector_, one_way_, forwarder_};
-    SignalDelivery signals_{setup_, link_, guests_, injector_, session_, one_way_, delegations_, mappings_,
+    SignalDelivery signals_{setup_, link_, guests_, injector_, session_, delegations_, mappings_,
         remote_accesses_, fast_path_, forwarder_, masks_, clones_, restorer_, source_, destination_};
     CloneQueue clones_{setup_, link_, guests_, families_, injector_, session_, one_way_, timekeeper_, descriptors_, mappings_,
         forwarder_, masks_, signals_, restorer_, stops_, source_};

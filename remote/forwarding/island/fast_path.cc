@@ -9,7 +9,6 @@
 #include "remote/base/debug.h"
 #include "remote/files/cache/metadata_cache.h"
 #include "remote/forwarding/island/site_rewriting.h"
-#include "remote/links/home/one_way_calls.h"
 #include "remote/process/records/guest_registry.h"
 #include "remote/process/records/worker_setup.h"
 
@@ -45,41 +44,15 @@ void FastPath::heat_site(Thread& t) {
 // Our interrupt has stopped it.
 void FastPath::on_stop(Thread& t) {
     if (auto site = std::exchange(t.site_to_rewrite, 0)) rewrite_site(guests_, t, site);
-    one_way_.tell_signals_are_here(*t.process);
-}
-
-// Home asks whether its signals have arrived.
-void FastPath::on_ping(const Frame& f) {
-    auto about = decode<KillFrame>(f.body);
-    auto p = about ? guests_.process(about->pid) : nullptr;
-    if (!p || p->killed || !is_about_to_stop(*p)) return link_.send(FrameType::pong, f.id, f.body);
-    p->pongs.emplace_back(f.body.begin(), f.body.end());
-    one_way_.tell_soon(*p);
-}
-
-// For a signal, in next to no time. On one CPU with us it would wait until home has been told: that is said ahead of its
-// next call, or when nothing else is to be done.
-bool FastPath::is_about_to_stop(const Process& p) {
-    auto t = p.threads.size() == 1 ? guests_.thread(HomeTid(*p.threads.begin())) : nullptr;
-    bool runs = t && !p.frozen && !p.homing && !p.arrival && p.stage == Process::Stage::running;
-    // Who is in a call hears next what becomes of that.
-    auto lets_it_in = [&](auto& s) { return t->call.is_pending() || !(t->mask >> (s.info.si_signo - 1) & 1); };
-    return runs && std::ranges::any_of(p.signals, lets_it_in);
 }
 
 void FastPath::join(GuestRegistry& registry) {
-    registry.add({
-        .quiesce = [this](Process& p, const MigrationState& state) {
-            if (state.phase() == MigrationPhase::freezing) return Status();
-            one_way_.tell_the_rest();
-            one_way_.tell_signals_are_here(p);
-            return Status();
-        },
-        .forget = [this](Process& p, ProgramEnd end) {
-            if (end != ProgramEnd::exec) return;
-            one_way_.tell_signals_are_here(p);
-            p.island = {}, p.alone = true, p.may_share = false;
-        }});
+    registry.add({.forget = [](Process& p, ProgramEnd end) {
+        if (end != ProgramEnd::exec) return;
+        p.island = {};
+        p.alone = true;
+        p.may_share = false;
+    }});
 }
 
 }  // namespace omx

@@ -7,7 +7,6 @@ namespace omx {
 
 class GuestRegistry;
 class MetadataCache;
-class OneWayCalls;
 struct WorkerSetup;
 
 class FastPath {
@@ -15,26 +14,21 @@ public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    FastPath(const WorkerSetup& setup, Link& link, Guests& guests, OneWayCalls& one_way, MetadataCache& metadata)
-        : setup_(setup), link_(link), guests_(guests), one_way_(one_way), metadata_(metadata) {}
+    FastPath(const WorkerSetup& setup, Guests& guests, MetadataCache& metadata)
+        : setup_(setup), guests_(guests), metadata_(metadata) {}
 
     void join(GuestRegistry&);
     Status prepare();
     // The thread is about to get the answer to a call that its island could have made.
     void heat_site(Thread&);
     void on_stop(Thread&);
-    void on_ping(const Frame&);
     // Negative if guests get no island.
     [[nodiscard]] int island_code() const { return island_code_.get(); }
     [[nodiscard]] int island_news() const { return island_news_.get(); }
 
 private:
-    bool is_about_to_stop(const Process&);
-
     const WorkerSetup& setup_;
-    Link& link_;
     Guests& guests_;
-    OneWayCalls& one_way_;
     MetadataCache& metadata_;
 
     UniqueFd island_code_, island_news_;  // Every guest maps these.

@@ -16,7 +16,6 @@
 #include "remote/forwarding/signals/signal_delivery.h"
 #include "remote/forwarding/signals/signal_masks.h"
 #include "remote/forwarding/syscalls/syscall_forwarder.h"
-#include "remote/links/home/one_way_calls.h"
 #include "remote/migration/migration_source.h"
 #include "remote/process/records/guest_injector.h"
 
@@ -56,7 +55,6 @@ bool SignalMasks::asks_for_next_signal(Thread& t) {
     p.memory.through(t.tid);
     if (p.homing || !tracee::registers(t.tid, regs) || !write_object(p.memory, regs.rsp - sizeof t.mask, t.mask)) return false;
     t.more_signals = false;
-    one_way_.tell_signals_are_here(p);
     if (forwarder_.forward(t, 0, SYS_rt_sigprocmask, {SIG_SETMASK, regs.rsp - sizeof t.mask, 0, sizeof t.mask})) t.call.mark_before_handler();
     return true;
 }

@@ -32,7 +32,6 @@
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/links/home/home_session.h"
-#include "remote/links/home/one_way_calls.h"
 #include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
 #include "remote/process/records/guest_injector.h"
@@ -57,7 +56,6 @@ bool is_of_timer(const siginfo_t& a, const siginfo_t& b) {
 
 // ---- frames ----
 
-static std::optional<uint64_t> mask_in_handler(GuestThread&, int signal, const user_regs_struct&);
 static bool ends_again(const GuestThread&, const GuestCall&);
 static bool waits_for_this(const GuestThread&, uint32_t nr);
 static std::optional<uint64_t> temporary_mask(GuestThread&, const GuestCall&);
@@ -252,7 +250,6 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     if (signal == SIGBUS && remote_accesses_.on_bus_error(t, regs)) return;
     if (auto before = step_out_before_handler(t.tid, signal, regs, p.vdsos))
         return *before == kEnds ? void() : *before ? on_delivery(t, *before) : injector_.resume(t);
-    if (!p.pongs.empty()) one_way_.tell_soon(p);
     if (tracee::signal_info(t.tid, info))
         source = real_siginfo(p, info.si_code == SI_TKILL ? t.tid : HomeTid(), info);
     // It came when the kernel had begun to deliver the one before it, which has told how often the timer ran out.
@@ -275,7 +272,6 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
         return;
     }
     t.goes_on_waiting = false;
-    auto mask = t.more_signals || setup_.cpu.signal_vectors() ? std::nullopt : mask_in_handler(t, signal, regs);
     if (t.masked_call && regs.orig_rax == SYS_rt_sigsuspend && !p.homing) {
         auto call = *std::exchange(t.masked_call, std::nullopt);
         regs.orig_rax = call.nr, regs.rdi = call.first, regs.rsi = call.second;          // made again if no handler is left
@@ -286,11 +282,6 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
         tracee::set_registers(t.tid, regs);
     p.memory.through(t.tid);
     if (from_home && end_rest_call(regs, p.vdsos.ours.start, p.memory)) tracee::set_registers(t.tid, regs);
-    if (mask) {
-        hide_stub_from_handler(t, regs);
-        t.mask = *mask;
-        return injector_.resume(t, {PTRACE_CONT, signal});
-    }
     // A step into a handler ends before its first instruction. Without one it might end behind a call and other stops, and kill.
     if (!p.handlers.contains(signal) && !(TaskStatus(t.tid).mask("SigCgt") & bit(signal))) return injector_.resume(t, {PTRACE_CONT, signal});
     hide_stub_from_handler(t, regs);
@@ -332,23 +323,6 @@ bool begin_again_what_never_began(GuestThread& t, user_regs_struct& regs, const 
 
 // ---- masks ----
 
-// As signal_delivered() makes it in the kernel's signal.c. A stop for each signal only to look would make it late. nullopt:
-// not known. That it is the handler's turn is known once it has been seen since it was set: another thread's rt_sigaction
-// may not have taken effect when the signal comes.
-static std::optional<uint64_t> mask_in_handler(GuestThread& t, int signal, const user_regs_struct& regs) {
-    auto handler = t.process->handlers.find(signal);
-    if (handler == t.process->handlers.end() || !handler->second.seen) return std::nullopt;
-    uint64_t mask = 0;
-    if (regs.orig_rax == SYS_rt_sigsuspend) {
-        t.process->memory.through(t.tid);
-        if (!read_object(t.process->memory, regs.rdi, mask)) return std::nullopt;
-    } else if (has_own_mask(static_cast<uint32_t>(regs.orig_rax)) || !tracee::signal_mask(t.tid, mask)) {
-        return std::nullopt;           // of who waits under another mask the kernel tells the one that comes back afterwards
-    }
-    auto& action = handler->second.action;
-    return (mask | action.mask | (action.flags & SA_NODEFER ? 0 : bit(signal))) & ~kNeverBlocked;
-}
-
 // A handler has a mask of its own, which the kernel sets and rt_sigreturn takes back. As long as the handler makes no
 // call that leaves, home needs to know nothing: what it sends meanwhile is pending here and handled in time. But a call
 // must find home's half with the same mask, or sigpending, signalfd and sigtimedwait would miss what is blocked,
@@ -365,18 +339,12 @@ void SignalDelivery::on_handler_entered(Thread& t, int signal) {
         else t.process->frames_in_nodes_layout++;
     }
     auto known = t.process->handlers.find(signal);
-    if (known != t.process->handlers.end() && tracee::registers(t.tid, regs)) {
-        bool entered = known->second.action.handler == regs.rip;
-        if (entered && known->second.action.flags & SA_RESETHAND) masks_.use_up_handler(t, signal);
-        else known->second.seen = entered;
-    }
+    bool is_for_once = known != t.process->handlers.end() && known->second.action.flags & SA_RESETHAND;
+    if (is_for_once && tracee::registers(t.tid, regs) && known->second.action.handler == regs.rip) masks_.use_up_handler(t, signal);
     if (!t.more_signals || !masks_.asks_for_next_signal(t)) injector_.resume(t);
 }
 
 void SignalDelivery::on_sigreturn(Thread& t) {
-    // The kernel forgets our interrupt for a ping at whichever stop comes next. Other calls that home then has begun anew
-    // bring another one, this one doesn't.
-    one_way_.tell_signals_are_here(*t.process);
     GuestAddr at(t.at_stop.rsp + offsetof(ucontext_t, uc_sigmask));
     uint64_t mask = 0;
     auto& memory = t.process->memory;

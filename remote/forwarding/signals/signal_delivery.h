@@ -16,7 +16,6 @@ class GuestMappings;
 class HomeSession;
 class MigrationDestination;
 class MigrationSource;
-class OneWayCalls;
 class Restorer;
 class SignalMasks;
 class SyscallForwarder;
@@ -31,16 +30,14 @@ public:
     using Process = GuestProcess;
 
     SignalDelivery(const WorkerSetup& setup, Link& link, Guests& guests, GuestInjector& injector, HomeSession& session,
-                   OneWayCalls& one_way, Delegations& delegations, GuestMappings& mappings,
-                   RemoteAccesses& remote_accesses, FastPath& fast_path, SyscallForwarder& forwarder,
-                   SignalMasks& masks, CloneQueue& clones, Restorer& restorer, MigrationSource& source,
-                   MigrationDestination& destination)
+                   Delegations& delegations, GuestMappings& mappings, RemoteAccesses& remote_accesses,
+                   FastPath& fast_path, SyscallForwarder& forwarder, SignalMasks& masks, CloneQueue& clones,
+                   Restorer& restorer, MigrationSource& source, MigrationDestination& destination)
         : setup_(setup),
           link_(link),
           guests_(guests),
           injector_(injector),
           session_(session),
-          one_way_(one_way),
           delegations_(delegations),
           mappings_(mappings),
           remote_accesses_(remote_accesses),
@@ -80,7 +77,6 @@ private:
     Guests& guests_;
     GuestInjector& injector_;
     HomeSession& session_;
-    OneWayCalls& one_way_;
     Delegations& delegations_;
     GuestMappings& mappings_;
     RemoteAccesses& remote_accesses_;

@@ -100,7 +100,6 @@ void SyscallForwarder::go_on_transferring(Thread& t, const GuestCall& answered, 
         }
     }
     bool crossed_signal = head.restart == abi::kErestartNoIntr && transfer.done > 0;
-    if (crossed_signal) one_way_.tell_signals_are_here(p);
     if (crossed_signal || (!head.restart && (first ? head.result >= 0 : transfer.goes_on_after(head.result))))
         return transfer_piece(t, notification);
     auto done = static_cast<int64_t>(transfer.done);

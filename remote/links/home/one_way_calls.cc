@@ -14,7 +14,7 @@ constexpr uint32_t kCacheMessages = ~0U;  // In place of a system call's number.
 }  // namespace
 
 // What no call takes along. To set a timer, and to take it back, is an exit of a virtual machine each: so there is one
-// for many waits, and none to say that signals are here, which home needs to know only of a call.
+// for many waits.
 void OneWayCalls::tell_in_time() {
     constexpr std::chrono::milliseconds kTellLater{1};  // Much longer than a running thread takes to reach its handler.
     bool is_due = !calls_to_tell_.empty() || contents_.has_to_tell();
@@ -36,8 +36,6 @@ void OneWayCalls::on_tick() {
 // What home is to know before anything else that it is told, and nobody waits for: it leaves with that, or when there
 // is nothing else to do. A frame of its own would cost as much as all the rest of a thread's end.
 void OneWayCalls::tell_the_rest() {
-    for (auto pid : std::exchange(about_to_stop_, {}))
-        if (auto p = guests_.process(pid)) tell_signals_are_here(*p);
     std::optional<Link::Together> together;
     if (calls_to_tell_.size() > 1) together.emplace(link_);
     for (auto& call : std::exchange(calls_to_tell_, {})) tell(call);
@@ -89,17 +87,6 @@ std::optional<PinId> OneWayCalls::cancel_open(uint64_t subject) {
     return pin;
 }
 
-// That its signals are here.
-void OneWayCalls::tell_soon(const Process& p) {
-    constexpr size_t kToldAtOnce = 8;  // Home waits when more signals than these are unconfirmed.
-    about_to_stop_.push_back(p.pid);
-    if (about_to_stop_.size() >= kToldAtOnce) tell_the_rest();
-}
-
-void OneWayCalls::tell_signals_are_here(Process& p) {
-    for (auto& body : std::exchange(p.pongs, {})) link_.send(FrameType::pong, 0, View(body));
-}
-
 // For the statistics.
 void OneWayCalls::tell_what_was_looked_up(HomeTid by) {
     for (auto& [nr, number] : std::exchange(looked_up_, {})) tell({by, SYS_readlink, {number, nr}});
@@ -107,8 +94,8 @@ void OneWayCalls::tell_what_was_looked_up(HomeTid by) {
 
 void OneWayCalls::join(GuestRegistry& registry) {
     registry.add({.quiesce =
-                      [this](Process&, const MigrationState& state) {
-                          if (state.phase() == MigrationPhase::freezing) tell_the_rest();
+                      [this](Process&, const MigrationState&) {
+                          tell_the_rest();
                           return Status();
                       },
                   .forget =

@@ -39,8 +39,6 @@ public:
     void tell_in_time();
     void tell(const OneWayCall&);
     void tell_what_was_looked_up(HomeTid by);
-    void tell_signals_are_here(Process&);
-    void tell_soon(const Process&);
     void tell_later(OneWayCall call) { calls_to_tell_.push_back(std::move(call)); }
     // For a call that sets a file's offset or flags, which makes an earlier one of its kind needless.
     void tell_latest(OneWayCall);
@@ -49,9 +47,7 @@ public:
     std::optional<PinId> cancel_open(uint64_t subject);
     // Calls that the node has answered by itself, for home's statistics.
     void count_lookups(uint32_t nr, uint64_t count = 1) { looked_up_[nr] += count; }
-    bool has_more_to_tell() const {
-        return !about_to_stop_.empty() || !calls_to_tell_.empty() || contents_.has_to_tell();
-    }
+    bool has_more_to_tell() const { return !calls_to_tell_.empty() || contents_.has_to_tell(); }
 
 private:
     void on_tick();
@@ -64,7 +60,6 @@ private:
 
     std::map<uint32_t, uint64_t> looked_up_;  // Counts by system call number.
     Alarm time_to_tell_{loop_, [this] { on_tick(); }};
-    std::vector<HomePid> about_to_stop_;  // Processes with signals whose arrival home has not been told.
     std::vector<OneWayCall> calls_to_tell_;
     Bytes scratch_;
 };

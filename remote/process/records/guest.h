@@ -161,7 +161,6 @@ struct GuestProcess {
     GuestIsland island;
     bool alone = true;                           // its memory and descriptor table are no other process's too
     bool may_share = false;                      // anonymous memory, with a process that it has forked or that has forked it
-    std::vector<Bytes> pongs;                    // home waits for these: held back until it has stopped for its signal
     Moment knows = 0;                            // the latest of which it may have heard
     bool may_tell = false;                       // home needn't be asked for what it only has to know
     // Who it is, as programs ask for it: user, effective user, group, effective group. Nobody else can change that.
@@ -189,7 +188,6 @@ struct GuestProcess {
         SignalAction action;
         HomeTid set_by{};
         uint64_t set_at = 0;                     // that thread's call site then
-        bool seen = false;                       // it has been entered since, and is still there
     };
     std::map<int, Handler> handlers;
     CpuAccount cpu;

@@ -154,7 +154,7 @@ bool SyscallServer::pass_through(std::span<const Stage> stages, IncomingCall& ca
 
 void SyscallServer::carry_out(const IncomingCall& call, const CallVerdict& decision) {
     auto& [t, head, from, body, reads_file] = call;
-    if (const auto* answer = std::get_if<verdict::Answer>(&decision)) {
+    if (const auto* answer = std::get_if<verdict::AnswerNow>(&decision)) {
         answer_without_deputy(head, from, answer->head);
     } else if (std::holds_alternative<verdict::Postpone>(decision)) {
         // A signal that comes before the guest repeats the call must find it begun, as in a migration.
@@ -165,7 +165,7 @@ void SyscallServer::carry_out(const IncomingCall& call, const CallVerdict& decis
         if (setup_.trace_file) active.text = fmt::format("{}(…)", call_name(head.nr));
         t.call.begin(std::move(active));
         reply(t, {0, kComeHome}, std::as_bytes(std::span(send_home->why)), "supervisor");
-    } else if (const auto* refusal = std::get_if<verdict::Refuse>(&decision)) {
+    } else if (const auto* refusal = std::get_if<verdict::RefuseCall>(&decision)) {
         stats_.not_yet[std::string(call_name(head.nr))]++;
         t.process->state.doom({fmt::format("{} was refused at home: {}", call_name(head.nr), refusal->why)});
         t.process->state.ask(Next::kill_guest);
@@ -201,7 +201,7 @@ CallVerdict SyscallServer::match_earlier_call(IncomingCall& call) {
             send_reply(from);
             break;
         case DeputyCall::Repetition::handler:
-            if (probes_stream_in_use(t, head)) return verdict::Answer{{.result = -ESPIPE}};
+            if (probes_stream_in_use(t, head)) return verdict::AnswerNow{{.result = -ESPIPE}};
             if (!queue(call)) break;
             t.call.ask_to_leave();
             interrupt(t);
@@ -220,7 +220,7 @@ CallVerdict SyscallServer::yield_to_signals(IncomingCall& call) {
     }
     // A stopped guest could not make its half of a clone.
     if (t.process->stopped && head.nr == SYS_clone && has_two_halves(head.nr, head.args))
-        return verdict::Answer{kRestartCall};
+        return verdict::AnswerNow{kRestartCall};
     return verdict::Pass{};
 }
 
@@ -233,7 +233,7 @@ CallVerdict SyscallServer::wait_for_deputy(IncomingCall& call) {
         case DeputyCall::Admission::start:
             return verdict::Pass{};
         case DeputyCall::Admission::retry:
-            return verdict::Answer{kRestartCall};
+            return verdict::AnswerNow{kRestartCall};
         case DeputyCall::Admission::conflict:
             session_.link_lost({fmt::format("thread {} made two calls at once", head.tid.value)});
             break;
@@ -283,16 +283,16 @@ CallVerdict SyscallServer::check_place(IncomingCall& call) {
         case Place::memory_of:
             return verdict::Pass{};
         default:
-            return verdict::Refuse{std::string(placement.why)};
+            return verdict::RefuseCall{std::string(placement.why)};
     }
 }
 
 // The policy denies the call, or it has to report an earlier call that the node has answered and that has failed here.
 CallVerdict SyscallServer::report_known_error(IncomingCall& call) {
     auto& [t, head, from, body, reads_file] = call;
-    if (is_denied(t.process->steering, head.nr, head.args)) return verdict::Answer{{.result = -EACCES}};
-    if (const int error = late_writes_.error_before(t, head)) return verdict::Answer{{.result = -error}};
-    if (const auto result = failures_.result_of(*t.process, head)) return verdict::Answer{{.result = *result}};
+    if (is_denied(t.process->steering, head.nr, head.args)) return verdict::AnswerNow{{.result = -EACCES}};
+    if (const int error = late_writes_.error_before(t, head)) return verdict::AnswerNow{{.result = -error}};
+    if (const auto result = failures_.result_of(*t.process, head)) return verdict::AnswerNow{{.result = *result}};
     return verdict::Pass{};
 }
 
@@ -321,7 +321,7 @@ CallVerdict SyscallServer::guard_checkpoint(IncomingCall& call) {
     const auto decision = guard_.admit(call.thread, call.head, call.body);
     if (decision.kind == not_yet) return verdict::Postpone{};
     if (decision.kind == done)
-        return verdict::Answer{{.result = decision.result, .may_tell = may_go_on_telling(*call.thread.process)}};
+        return verdict::AnswerNow{{.result = decision.result, .may_tell = may_go_on_telling(*call.thread.process)}};
     return verdict::Pass{};
 }
 
@@ -356,7 +356,7 @@ CallVerdict SyscallServer::run_special_call(IncomingCall& call) {
             mappings_.start_memory_check(t, head, from);
             return verdict::Taken{};
         case SYS_getsid:
-            if (static_cast<pid_t>(head.args[0]) == kAsksForSupervisor) return verdict::Answer{{.result = getpid()}};
+            if (static_cast<pid_t>(head.args[0]) == kAsksForSupervisor) return verdict::AnswerNow{{.result = getpid()}};
             return verdict::Pass{};
         case SYS_unshare:
         case SYS_close_range:
@@ -374,7 +374,7 @@ CallVerdict SyscallServer::run_special_call(IncomingCall& call) {
         case SYS_set_mempolicy_home_node:
         case SYS_move_pages:
         case SYS_migrate_pages:
-            return verdict::Refuse{"the node must not send it"};
+            return verdict::RefuseCall{"the node must not send it"};
         default:
             return verdict::Pass{};
     }

@@ -89,7 +89,7 @@ CallVerdict SyscallServer::run_in_deputy(IncomingCall& incoming) {
     if (meets_address_limit(incoming))
         std::ranges::move(hooks_.before_address_limit(*t.process), std::back_inserter(ops));
     if (t.told.waiting.size() + ops.size() + 1 + active.arena->after.size() > OMX_MAX_OPS)
-        return verdict::Answer{{.result = -ENOMEM}};
+        return verdict::AnswerNow{{.result = -ENOMEM}};
     auto done = take_told(t);
     ops.insert(ops.begin(), done.begin(), done.end());
     active.guest_op = static_cast<unsigned>(ops.size());
@@ -161,7 +161,6 @@ void SyscallServer::collect(Thread& t) {
         case SYS_execve:
         case SYS_execveat:
             t.process->state.cancel_exec();
-            t.process->state.ask(Next::finish_clone);
             break;
         default:
             break;

@@ -37,21 +37,10 @@ static std::vector<SlotOp> clone_ops(DeputyThread& t, const CallHead& head, Acti
     if (!active.child_slot) return {};
     auto ops = slots.growth_for(*active.child_slot);
     uint64_t flags_at_home = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD | CLONE_SYSVSEM;
-    // Traced from its birth it would stop, and its maker twice. Until it is traced no signal may reach it.
-    // In a container only that stop tells us its id.
-    active.made_untraced = !t.process->closed_to_us && !t.process->ids.is_nested();
-    uint64_t at = own_place(t), mask = at + offsetof(ThreadClone, mask);
-    if (active.made_untraced) {
-        ThreadClone data;
-        own_data(t, &data, sizeof data);
-        flags_at_home |= CLONE_UNTRACED;
-        ops.push_back(op(SYS_rt_sigprocmask, {SIG_BLOCK, at, mask, sizeof data.mask}, OMX_OP_ALWAYS));
-    }
     active.guest_op = static_cast<unsigned>(ops.size());
     // A new thread needs neither stack nor TLS at home. Its slot travels in the sixth argument, which clone ignores.
     ops.push_back(op(SYS_clone, {flags_at_home, 0, 0, 0, 0, SlotMemory::slot_address(*active.child_slot).value},
                      OMX_OP_NEW_THREAD));
-    if (active.made_untraced) ops.push_back(op(SYS_rt_sigprocmask, {SIG_SETMASK, mask, 0, sizeof mask}, OMX_OP_ALWAYS));
     return ops;
 }
 
@@ -60,7 +49,6 @@ void SyscallServer::start_clone(Thread& t, const CallHead& head, const CallOrigi
     auto ops = clone_ops(t, head, active);
     if (ops.empty()) return answer_without_deputy(head, from, {.result = -EAGAIN});
     if (setup_.trace_file) active.text = fmt::format("clone({:#x})", head.args[0]);
-    bool stops = !active.made_untraced;
     // A new process takes over what is left of `emptying`: none of that may be under way while the kernel copies its
     // parent.
     auto lead = active.child_slot ? nullptr : table_.thread(HomeTid(t.process->pid.value));
@@ -71,8 +59,7 @@ void SyscallServer::start_clone(Thread& t, const CallHead& head, const CallOrigi
                        .compare_exchange_strong(unwatched, OMX_POSTED_WATCHED) &&
                    injector_.wait_inline(*lead, 50'000);
     t.call.begin(std::move(active));
-    injector_.post(t, ops, stops);
-    if (!stops && injector_.wait_inline(t, 300)) collect(t);
+    injector_.post(t, ops, true);
     if (is_done) collect(*lead);
 }
 

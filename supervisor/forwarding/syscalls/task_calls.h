@@ -11,9 +11,4 @@ struct ProcessClone {
     int32_t pidfd = -1;
 };
 
-// What a clone of a thread takes and gives.
-struct ThreadClone {
-    uint64_t all = ~uint64_t{0}, mask = 0;
-};
-
 }  // namespace omx

@@ -84,7 +84,7 @@ void ProcessDriver::take(Process& p, const DriverStep& step) {
             if (p.homecoming) p.homecoming->is_relay() ? relay_.go_on(p) : incoming_.lead_done(p);
             return;
         case Next::finish_clone:
-            return t ? lifecycle_.finish_clone_if_ready(*t) : lifecycle_.finish_clones(p);
+            return t ? lifecycle_.finish_clone_if_ready(*t) : void();
         case Next::finish_undo:
             return p.undo ? lifecycle_.undo_done(p) : void();
         case Next::start_queued_call:

@@ -106,7 +106,7 @@ void ProgramStart::replace_program(Process& p, HomeTid caller) {
     p.fresh.reset();
     p.cpu_needs = {};
     p.remote_cpu = RemoteCpuTime(p.pid, cpu_time);
-    p.shares_descriptors = p.closed_to_us = false;
+    p.shares_descriptors = false;
     table_.add_thread(p, HomeTid(p.pid.value), 0).call.prepare();
     stats_.execs++;
 }

@@ -48,33 +48,6 @@ void Lifecycle::drop_threads(Process& p) {
 
 // ---- clone ----
 
-// A deputy has made it untraced, with all signals blocked. False: it is made once more, as it couldn't be traced.
-bool Lifecycle::take_on_thread(Thread& parent, HomeTid tid) {
-    auto& p = *parent.process;
-    auto index = *parent.call.active()->child_slot;
-    if (tracee::seize_deputy(tid)) {
-        signals_.unseen_children().erase(tid.value);                // another process has the number now
-        auto& t = table_.add_thread(p, tid, index);
-        t.call.become_ready();
-        t.scheduling = parent.scheduling;
-        ThreadClone data;
-        std::memcpy(&data, in_slot(parent, own_place(parent), sizeof data), sizeof data);
-        if (!parent.call.is_given_back()) t.new_mask = data.mask;
-        return true;
-    }
-    if (errno == ESRCH) return true;             // killed already, with its process
-    // It ends by itself, and keeps its slot, which it may still be reading.
-    p.closed_to_us = true;
-    auto& slot = p.slots->slot(index);
-    slot.ops[0] = op(SYS_exit, {0});
-    slot.op_count = 1;
-    hand_over(slot, OMX_POSTED_WATCHED);
-    auto again = parent.call.withdraw();
-    syscalls_.start_clone(parent, {.tid = parent.tid, .nr = SYS_clone, .args = again.call.guest}, again.from);
-    if (again.in_vain) parent.call.give_back(again.from.id);
-    return false;
-}
-
 // The first stop of a task. Its parent's news of it may still be on its way, or never come: a thread that is killed then
 // doesn't stop for it any more.
 void Lifecycle::on_first_stop(HomeTid tid) {
@@ -183,15 +156,6 @@ void Lifecycle::on_new_tracee(HomeTid child) {
     finish_clone_if_ready(*parent);
 }
 
-// While one thread executes a program the kernel lets nobody trace another (cred_guard_mutex): we would wait for the exec, and it
-// for the ends of the others, which stop for us. A thread that was made meanwhile ends with them, or is traced when the exec has failed.
-void Lifecycle::finish_clones(Process& p) {
-    std::vector<HomeTid> tids;
-    for (auto& [tid, t] : p.threads) tids.push_back(tid);
-    for (auto tid : tids)
-        if (auto t = table_.thread(tid)) finish_clone_if_ready(*t);
-}
-
 // The reply needs both: the clone call has returned in the parent, and the child stands ready for calls.
 void Lifecycle::finish_clone_if_ready(Thread& parent) {
     if (!parent.call.is_idle() || !parent.call.active() || parent.call.active()->call.nr != SYS_clone) return;
@@ -202,8 +166,6 @@ void Lifecycle::finish_clone_if_ready(Thread& parent) {
     if (inner_id && !result) return;              // It has been killed before the clone's event.
     if (result > 0) {
         HomeTid number(static_cast<pid_t>(result));
-        if (parent.call.active()->made_untraced && parent.process->state.is_in_exec()) return;      // see finish_clones
-        if (parent.call.active()->made_untraced && !take_on_thread(parent, number)) return;
         auto child = table_.thread(number);
         if (announced_.contains(number) || (child && child->call.state() == Thread::State::preparing)) return;
         if (child) child->process->unborn_of = HomeTid();
@@ -227,7 +189,6 @@ void Lifecycle::finish_clone_if_ready(Thread& parent) {
     std::optional<Link::Together> together;
     if (parent.call.queued() && parent.call.active()->child_slot) together.emplace(link_);       // both have been asked for ahead
     syscalls_.reply(parent, {result, 0}, View(attachment));
-    if (auto made = table_.thread(HomeTid(static_cast<pid_t>(result))); made && made->new_mask) syscalls_.run_waiting(*made);
     end_nobodys_children();                       // which may have been its
     if (in_vain) syscalls_.end_thread(HomeTid(static_cast<pid_t>(result)));
     // The migration may be using the parent by now. A call that is waiting begins anew after the move.

@@ -53,7 +53,6 @@ public:
     void drop_threads(Process&);
     void on_first_stop(HomeTid);
     bool on_blob_trap(Thread&);
-    void finish_clones(Process&);
     void finish_clone_if_ready(Thread& parent);
     void on_clone_event(HomeTid);
     void on_thread_ended(HomeTid, int status);
@@ -71,7 +70,6 @@ private:
     bool somebody_clones() const;
     void take_memfd(Thread&, const user_regs_struct&);
     void thread_ready(Thread&);
-    bool take_on_thread(Thread& parent, HomeTid);
     void reap_unseen(Process&);
 
     const JobSetup& setup_;

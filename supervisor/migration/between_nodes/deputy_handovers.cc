@@ -21,8 +21,7 @@ namespace {
 
 // What a deputy has beyond the record of a process at home.
 void each_field(DeputyProcess& p, const auto& carry) {
-    carry(p.program, p.used, p.stopped, p.identity_changed, p.closed_to_us, p.shares_descriptors, p.trap_action,
-          p.emptying);
+    carry(p.program, p.used, p.stopped, p.identity_changed, p.shares_descriptors, p.trap_action, p.emptying);
 }
 
 void each_field(DeputyThread& t, const auto& carry) {

@@ -111,7 +111,6 @@ struct DeputyProcess {
     // one that is pending.
     uint64_t used_up = 0;
     std::optional<SignalAction> trap_action;  // its guest's for SIGTRAP, if not the default one
-    bool closed_to_us = false;                // a thread of it couldn't be traced later on: see take_on_thread
     std::optional<std::string> names_from;    // its working directory as the node has it: see MetadataServer::tell_of_names
     bool shares_descriptors = false;          // its table is another process's as well: nothing is remembered of it
     std::optional<rlimit> descriptor_limit;   // to be set again when its memfd has been made

@@ -42,11 +42,10 @@ struct ActiveCall {
     bool reads_file = false;       // Its reply may be compressed.
     // For the clone of a thread: the new thread's mailbox.
     std::optional<unsigned> child_slot;
-    bool made_untraced = false;  // See Lifecycle::take_on_thread.
-    uint64_t written = 0;        // The part of a write that was done before a wake-up (long_writes.h).
-    bool made_again = false;     // The guest has left the call in a migration, and will repeat it to get this reply.
-    bool in_vain = false;        // The node has given back the thread that this clone creates.
-    HomeTid made;                // For a traced clone: the child, once it exists.
+    uint64_t written = 0;     // The part of a write that was done before a wake-up (long_writes.h).
+    bool made_again = false;  // The guest has left the call in a migration, and will repeat it to get this reply.
+    bool in_vain = false;     // The node has given back the thread that this clone creates.
+    HomeTid made;             // For a traced clone: the child, once it exists.
     std::chrono::steady_clock::time_point since;
     std::optional<std::chrono::nanoseconds> given;                 // The original time-out, once it has been shortened.
     std::optional<std::chrono::steady_clock::time_point> over_at;  // The end of a socket's time-out.

@@ -15,7 +15,7 @@ struct Pass {};
 // The stage has dropped the call, queued it or handed it on. No reply is due now.
 struct Taken {};
 // The call is not made, and the guest gets this result.
-struct Answer {
+struct AnswerNow {
     ReplyHead head;
 };
 // The call is not made now. The guest makes it again.
@@ -25,13 +25,13 @@ struct SendHome {
     std::string why;
 };
 // The node may not ask for this call. The process is ended.
-struct Refuse {
+struct RefuseCall {
     std::string why;
 };
 
 }  // namespace verdict
 
-using CallVerdict =
-    std::variant<verdict::Pass, verdict::Taken, verdict::Answer, verdict::Postpone, verdict::SendHome, verdict::Refuse>;
+using CallVerdict = std::variant<verdict::Pass, verdict::Taken, verdict::AnswerNow, verdict::Postpone,
+                                 verdict::SendHome, verdict::RefuseCall>;
 
 }  // namespace omx

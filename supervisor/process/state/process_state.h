@@ -24,7 +24,7 @@ enum class Next : uint8_t {
     collect,             // The thread's deputy has finished its calls during a migration.
     continue_migration,  // Something that a migration from the node may have waited for is over.
     finish_errand,       // The leading thread of that migration has done a piece of its work.
-    finish_clone,        // Of that thread, or else of all.
+    finish_clone,        // Of that thread.
     finish_undo,
     start_queued_call,  // What has held up the thread's next call is over.
     use_idle_deputy,
