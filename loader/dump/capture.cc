@@ -86,16 +86,14 @@ Status capture_status(const ProcDir& process, Image& image) {
 }
 
 Status capture_limits(const ProcDir& process, Image& image) {
-    auto text = process.read_text("limits");
-    if (!text) return std::unexpected(text.error());
-    auto core = core_limit(*text);
-    if (!core) return std::unexpected(core.error());
-    image.core = *core;
+    auto text = OMX_VALUE(process.read_text("limits"));
+    auto core = OMX_VALUE(core_limit(text));
+    image.core = core;
     auto& l = image.limits;
-    OMX_TRY(parse_limit(*text, "Max address space", l.as_soft, l.as_hard));
-    OMX_TRY(parse_limit(*text, "Max data size", l.data_soft, l.data_hard));
-    OMX_TRY(parse_limit(*text, "Max stack size", l.stack_soft, l.stack_hard));
-    return parse_limit(*text, "Max cpu time", l.cpu_soft, l.cpu_hard);
+    OMX_TRY(parse_limit(text, "Max address space", l.as_soft, l.as_hard));
+    OMX_TRY(parse_limit(text, "Max data size", l.data_soft, l.data_hard));
+    OMX_TRY(parse_limit(text, "Max stack size", l.stack_soft, l.stack_hard));
+    return parse_limit(text, "Max cpu time", l.cpu_soft, l.cpu_hard);
 }
 
 }  // namespace
@@ -123,15 +121,13 @@ Result<Image> capture_exec(HomePid pid, const FileRegistrar& registrar, const Fo
     image.pid = pid;
     image.threads.emplace_back().tid = HomeTid(pid.value);
     OMX_TRY(capture_registers(image.threads[0]));
-    auto scheduling = scheduling_of(image.threads[0].tid);
-    if (!scheduling) return std::unexpected(scheduling.error());
-    image.threads[0].scheduling = std::move(*scheduling);
-    auto process = ProcDir::open(pid);
-    if (!process) return std::unexpected(process.error());
-    OMX_TRY(capture_facts(*process, image));
-    OMX_TRY(capture_status(*process, image));
+    auto scheduling = OMX_VALUE(scheduling_of(image.threads[0].tid));
+    image.threads[0].scheduling = std::move(scheduling);
+    auto process = OMX_VALUE(ProcDir::open(pid));
+    OMX_TRY(capture_facts(process, image));
+    OMX_TRY(capture_status(process, image));
     OMX_TRY(holds_no_fanotify(pid));
-    OMX_TRY(capture_memory(*process, registrar, found, image));
+    OMX_TRY(capture_memory(process, registrar, found, image));
     OMX_TRY(check_image(image));        // what the node would refuse is refused here, with the process still whole
     return image;
 }

@@ -102,19 +102,17 @@ bool is_shared_file(const MapsEntry& e) {
 Result<GuestCapture> capture_guest(HomePid pid, HomeTid through, const ContentFinder& find,
                                    std::span<const AddressRange> nodes, Sharing sharing) {
     GuestCapture capture;
-    auto process = ProcDir::open(HomePid(through.value));
-    if (!process) return std::unexpected(process.error());
+    auto process = OMX_VALUE(ProcDir::open(HomePid(through.value)));
     capture.image.pid = pid;
-    OMX_TRY(capture_layout(*process, capture.image));
-    auto maps = read_smaps(*process);
-    if (!maps) return std::unexpected(maps.error());
-    auto vdso = find_our_vdso(*process, *maps);
-    capture.own.reserve(maps->size()), capture.image.regions.reserve(maps->size());
+    OMX_TRY(capture_layout(process, capture.image));
+    auto maps = OMX_VALUE(read_smaps(process));
+    auto vdso = find_our_vdso(process, maps);
+    capture.own.reserve(maps.size()), capture.image.regions.reserve(maps.size());
     Regions regions(capture, find, vdso, sharing);
     auto missed = [&](const MapsEntry& e) {
         return std::ranges::none_of(nodes, [&](auto& r) { return r.start <= e.start && e.end <= r.end; });
     };
-    for (const auto& e : *maps)
+    for (const auto& e : maps)
         if (missed(e)) OMX_TRY(regions.add(e));
     return capture;
 }

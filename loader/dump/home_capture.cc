@@ -93,18 +93,16 @@ private:
 
     // Of a file that can't be opened all that is mapped travels, touched or not: code as memory, and data as a file of its own.
     Status add_file(const MapsEntry& e, Region g) {
-        auto use = files_.use(e);
-        if (!use) return std::unexpected(use.error());
-        if (use->index < 0 && e.end - e.start > kFetchedAhead) return refusal_of(e, "is of a big file that can't be opened again");
-        if (use->index < 0 && ((e.prot & PROT_EXEC) || is_system_path(e.path) || e.path == "/dev/zero"))
+        auto use = OMX_VALUE(files_.use(e));
+        if (use.index < 0 && e.end - e.start > kFetchedAhead) return refusal_of(e, "is of a big file that can't be opened again");
+        if (use.index < 0 && ((e.prot & PROT_EXEC) || is_system_path(e.path) || e.path == "/dev/zero"))
             return add(g, RegionKind::anonymous, true);
-        if (use->index < 0) {
-            auto copy = files_.use_copy_of(e);
-            if (!copy) return std::unexpected(copy.error());
-            g.file = copy->index;
+        if (use.index < 0) {
+            auto copy = OMX_VALUE(files_.use_copy_of(e));
+            g.file = copy.index;
             return add(g, RegionKind::file);
         }
-        g.file = use->index, g.file_offset = e.offset;
+        g.file = use.index, g.file_offset = e.offset;
         return add(g, RegionKind::file);
     }
 
@@ -178,10 +176,9 @@ private:
     }
 
     Status add_steady(const MapsEntry& e, Region g) {
-        auto use = files_.use(e);
-        if (!use) return std::unexpected(use.error());
-        if (use->index < 0) return refusal_of(e, "is shared, of a file that can't be opened again");
-        g.file = use->index, g.file_offset = e.offset;
+        auto use = OMX_VALUE(files_.use(e));
+        if (use.index < 0) return refusal_of(e, "is shared, of a file that can't be opened again");
+        g.file = use.index, g.file_offset = e.offset;
         return add(g, RegionKind::shared_file);
     }
 
@@ -239,18 +236,16 @@ Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegis
                                     const SharingRules& rules, const FoundFiles& found) {
     HomeCapture capture;
     capture.image.pid = pid;
-    auto process = ProcDir::open(pid);
-    if (!process) return std::unexpected(process.error());
+    auto process = OMX_VALUE(ProcDir::open(pid));
     OMX_TRY(holds_no_fanotify(pid));
-    OMX_TRY(capture_facts(*process, capture.image));
-    auto maps = read_smaps(*process);
-    if (!maps) return std::unexpected(maps.error());
-    auto ours = find_our_vdso(*process, *maps);
-    capture.own.reserve(maps->size()), capture.image.regions.reserve(maps->size() + 1);
-    HomeRegions regions(capture, *process, others, registrar, found, rules, ours);
-    for (const auto& e : *maps) OMX_TRY(regions.add(e));
+    OMX_TRY(capture_facts(process, capture.image));
+    auto maps = OMX_VALUE(read_smaps(process));
+    auto ours = find_our_vdso(process, maps);
+    capture.own.reserve(maps.size()), capture.image.regions.reserve(maps.size() + 1);
+    HomeRegions regions(capture, process, others, registrar, found, rules, ours);
+    for (const auto& e : maps) OMX_TRY(regions.add(e));
     if (!capture.vdso) return fail(std::string(kNoVdso));
-    OMX_TRY(check_mapping_locks(*maps, [&](const MapsEntry& e) { return regions.is_copied(e); }));
+    OMX_TRY(check_mapping_locks(maps, [&](const MapsEntry& e) { return regions.is_copied(e); }));
     regions.finish();
     return capture;
 }

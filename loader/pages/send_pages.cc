@@ -11,11 +11,10 @@ Result<PagesSent> send_some(PageSource& source, HomePid pid, Link& link, FrameTy
     PagesSent sent;
     std::optional<Link::Together> together;
     for (bool small = true; small && sent.bytes < kRunBytes && !sent.last;) {
-        auto run = source.next(kRunBytes);
-        if (!run) return std::unexpected(run.error());
-        if (*run && (*run)->bytes.empty()) break;
-        PagesFrame pages{.pid = pid, .last = !*run};
-        if (*run) pages.address = (*run)->address, pages.data = (*run)->bytes;
+        auto run = OMX_VALUE(source.next(kRunBytes));
+        if (run && run->bytes.empty()) break;
+        PagesFrame pages{.pid = pid, .last = !run};
+        if (run) pages.address = run->address, pages.data = run->bytes;
         small = pages.data.size() < kSmallBytes;
         if (small && !together) together.emplace(link);
         if (pages.last && before_last) before_last();

@@ -166,14 +166,13 @@ bool may_have_guards(const std::vector<MapsEntry>& entries) {
 // Piece by piece: of ten thousand mappings this is 7 MB, and to make room for those takes half as long as to read them.
 Result<std::vector<MapsEntry>> read_smaps(const ProcDir& process) {
     constexpr size_t kMany = 500, kMostAsARule = 65530;            // vm.max_map_count
-    auto file = process.open_file("smaps", O_RDONLY);
-    if (!file) return std::unexpected(file.error());
+    auto file = OMX_VALUE(process.open_file("smaps", O_RDONLY));
     std::vector<MapsEntry> entries;
     std::string buffer(1 << 16, '\0');
     for (size_t used = 0;;) {
         // The kernel walks a mapping's pages twice if its entry overflows the page in which a read is prepared.
         constexpr size_t kReadBytes = 2816;
-        auto n = ::read(file->get(), buffer.data() + used, std::min(buffer.size() - used, kReadBytes));
+        auto n = ::read(file.get(), buffer.data() + used, std::min(buffer.size() - used, kReadBytes));
         if (n < 0) return fail_errno("memory map");
         used += static_cast<size_t>(n);
         if (n > 0 && used < buffer.size() / 2) continue;           // a read gives a page at most

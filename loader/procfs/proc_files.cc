@@ -36,13 +36,12 @@ Result<std::string> ProcDir::read_text(const char* name) const {
 }
 
 Result<Bytes> read_auxv(const ProcDir& process) {
-    auto text = process.read_text("auxv");
-    if (!text) return std::unexpected(text.error());
+    auto text = OMX_VALUE(process.read_text("auxv"));
     Elf64_auxv_t entry;
-    for (size_t at = 0; at + sizeof entry <= text->size(); at += sizeof entry) {
-        std::memcpy(&entry, text->data() + at, sizeof entry);
+    for (size_t at = 0; at + sizeof entry <= text.size(); at += sizeof entry) {
+        std::memcpy(&entry, text.data() + at, sizeof entry);
         if (entry.a_type != AT_NULL) continue;
-        auto bytes = std::as_bytes(std::span(*text)).first(at + sizeof entry);
+        auto bytes = std::as_bytes(std::span(text)).first(at + sizeof entry);
         return Bytes(bytes.begin(), bytes.end());
     }
     return fail("auxv: no end");

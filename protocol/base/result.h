@@ -35,14 +35,14 @@ void say_bugs_to(int fd);
     do { if (!(condition)) [[unlikely]] ::omx::check_failed(__FILE__, __LINE__, #condition, (doing)); } while (0)
 
 // Propagates the error of a Status or Result: OMX_TRY(f());
-#define OMX_TRY(expression) \
-    do { if (auto omx_try_ = (expression); !omx_try_) return std::unexpected(std::move(omx_try_.error())); } while (0)
+#define OMX_TRY(...) \
+    do { if (auto omx_try_ = (__VA_ARGS__); !omx_try_) return std::unexpected(std::move(omx_try_.error())); } while (0)
 
 // Yields the value of a Result, or propagates its error: auto file = OMX_VALUE(open_file(path));
 // It returns from the middle of an expression, so use it only as the whole right side of an initialisation or assignment.
-#define OMX_VALUE(expression) \
+#define OMX_VALUE(...) \
     (__extension__({ \
-        auto omx_value_ = (expression); \
+        auto omx_value_ = (__VA_ARGS__); \
         if (!omx_value_) return std::unexpected(std::move(omx_value_.error())); \
         *std::move(omx_value_); \
     }))

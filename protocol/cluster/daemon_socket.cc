@@ -128,9 +128,8 @@ Result<DaemonMessage> ask_daemon(const DaemonMessage& message) { return exchange
 Result<NodeStatus> command_node(const std::string& verb) {
     for (const auto& name : {own_daemon_socket_name(), lone_socket_name(), daemon_socket_name()}) {
         if (!connect_to_daemon(name)) continue;
-        auto answer = exchange({NodeCommand{verb}}, name, true);
-        if (!answer) return std::unexpected(answer.error());
-        auto* status = std::get_if<NodeStatus>(&answer->body);
+        auto answer = OMX_VALUE(exchange({NodeCommand{verb}}, name, true));
+        auto* status = std::get_if<NodeStatus>(&answer.body);
         if (!status || !status->error.empty()) return fail(status ? status->error : "the daemon's answer is no status");
         return std::move(*status);
     }
@@ -138,9 +137,8 @@ Result<NodeStatus> command_node(const std::string& verb) {
 }
 
 Result<std::vector<NodeRow>> nodes_of_cluster(const std::string& name) {
-    auto answer = exchange({NodesQuery{}}, name, true);
-    if (!answer) return std::unexpected(answer.error());
-    if (auto* list = std::get_if<NodeList>(&answer->body)) return std::move(list->nodes);
+    auto answer = OMX_VALUE(exchange({NodesQuery{}}, name, true));
+    if (auto* list = std::get_if<NodeList>(&answer.body)) return std::move(list->nodes);
     return fail("the daemon's answer is no list of nodes");
 }
 

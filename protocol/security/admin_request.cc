@@ -16,13 +16,12 @@ Bytes signed_part(const AdminOrder& order, const Secret& binding) {
 }
 
 Result<std::unique_ptr<TlsChannel>> reach_for_admin(UniqueFd socket, const MemberIdentity& own, const PublicKey& node) {
-    auto gate = reach_gate(std::move(socket), TlsContext::with_key(own.key, &own.admission), kForAdmin, own.cluster, {},
-                           std::chrono::steady_clock::now() + kAdminPatience);
-    if (!gate) return std::unexpected(gate.error());
-    if (gate->admission.member != node) return fail(fmt::format("has left its address to {}", gate->admission.name));
+    auto gate = OMX_VALUE(reach_gate(std::move(socket), TlsContext::with_key(own.key, &own.admission), kForAdmin,
+                                     own.cluster, {}, std::chrono::steady_clock::now() + kAdminPatience));
+    if (gate.admission.member != node) return fail(fmt::format("has left its address to {}", gate.admission.name));
     // A node that vanishes while a command waits is noticed by TCP.
-    prepare_connection(gate->channel->fd(), kPatienceSeconds);
-    return std::move(gate->channel);
+    prepare_connection(gate.channel->fd(), kPatienceSeconds);
+    return std::move(gate.channel);
 }
 
 Result<std::string> ask_gate(TlsChannel& channel, const AdminRequest& request, std::string& pending) {

@@ -92,10 +92,9 @@ Result<std::unique_ptr<Channel>> open_secure_link(UniqueFd socket, const MemberI
                                                   std::span<const Revocation> revocations, int timeout_ms,
                                                   unsigned patience_s) {
     auto deadline = deadline_in(std::chrono::milliseconds(timeout_ms));
-    auto gate = reach_gate(std::move(socket), TlsContext::with_key(own.key, &own.admission), kForJob, own.cluster,
-                           revocations, deadline);
-    if (!gate) return std::unexpected(gate.error());
-    return reach_worker(*gate->channel, gate->admission, deadline, patience_s);
+    auto gate = OMX_VALUE(reach_gate(std::move(socket), TlsContext::with_key(own.key, &own.admission), kForJob,
+                                     own.cluster, revocations, deadline));
+    return reach_worker(*gate.channel, gate.admission, deadline, patience_s);
 }
 
 // The user's key is made for this connection, and proves nothing.
@@ -110,24 +109,22 @@ Result<std::unique_ptr<Channel>> open_vouched_link(UniqueFd socket, uid_t servic
     auto answer = binding ? ask_for_voucher(service, {*binding, peer.key}) : std::unexpected(binding.error());
     if (!answer) return fail("can't be used: " + answer.error().what);
     std::vector<Revocation> revocations(answer->node_is_revoked, Revocation{peer.key});
-    auto admission = peer.admitted_by(answer->cluster, revocations);
-    if (!admission) return std::unexpected(admission.error());
+    auto admission = OMX_VALUE(peer.admitted_by(answer->cluster, revocations));
     OMX_TRY(send_line(*gate, to_hex(answer->voucher)));
-    return reach_worker(*gate, *admission, deadline, patience_s);
+    return reach_worker(*gate, admission, deadline, patience_s);
 }
 
 Result<MemberIdentity> join_by_token(UniqueFd socket, const JoinToken& token, const std::string& name) {
     auto deadline = deadline_in(kJoinPatience);
     auto key = SigningKey::generate();
     if (!key) return fail("can't be joined: " + key.error().what);
-    auto gate =
-        reach_gate(std::move(socket), TlsContext::with_key(*key, nullptr), kForJoin, token.cluster, {}, deadline);
-    if (!gate) return std::unexpected(gate.error());
+    auto gate = OMX_VALUE(
+        reach_gate(std::move(socket), TlsContext::with_key(*key, nullptr), kForJoin, token.cluster, {}, deadline));
     // Any other member could spend the token on a key of its own.
-    if (gate->admission.member != token.issuer) return fail("did not issue this token; join the machine that did");
-    OMX_TRY(send_line(*gate->channel, to_hex(JoinRequest{token.secret, name})));
+    if (gate.admission.member != token.issuer) return fail("did not issue this token; join the machine that did");
+    OMX_TRY(send_line(*gate.channel, to_hex(JoinRequest{token.secret, name})));
     std::string pending;
-    const auto answer = OMX_VALUE(await_answer(*gate->channel, pending, deadline));
+    const auto answer = OMX_VALUE(await_answer(*gate.channel, pending, deadline));
     auto admission = from_hex<Admission>(answer);
     if (!admission || admission->member != key->public_key() || !admission->is_from(token.cluster))
         return fail("has sent no valid admission");

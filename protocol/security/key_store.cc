@@ -63,10 +63,9 @@ Status store_lines(const PrivateFile& file, Lines wanted) {
 
 template <class Record>
 Result<std::vector<Record>> records_of(const PrivateFile& file) {
-    auto lines = file.read();
-    if (!lines) return std::unexpected(lines.error());
+    auto lines = OMX_VALUE(file.read());
     std::vector<Record> records;
-    for (const auto& line : *lines) {
+    for (const auto& line : lines) {
         auto record = from_hex<Record>(line);
         if (!record) return file.damaged(records.size());
         records.push_back(std::move(*record));
@@ -76,10 +75,9 @@ Result<std::vector<Record>> records_of(const PrivateFile& file) {
 
 template <class Record>
 Result<Record> only_record_of(const PrivateFile& file) {
-    auto records = records_of<Record>(file);
-    if (!records) return std::unexpected(records.error());
-    if (records->size() != 1) return file.damaged(std::min<size_t>(records->size(), 1));
-    return records->front();
+    auto records = OMX_VALUE(records_of<Record>(file));
+    if (records.size() != 1) return file.damaged(std::min<size_t>(records.size(), 1));
+    return records.front();
 }
 
 void add_once(Lines& lines, const std::string& line) {
@@ -156,10 +154,9 @@ Result<MemberIdentity> KeyStore::identity() const {
         return fail(
             "this machine is in no cluster; run `omxsup cluster init` here, or `omxsup cluster add` on a member");
     auto stored = only_record_of<StoredIdentity>(file("member.key"));
-    auto key = stored ? SigningKey::from(stored->secret) : std::unexpected(stored.error());
-    if (!key) return std::unexpected(key.error());
-    if (stored->admission.member != key->public_key()) return file("member.key").damaged(0);
-    return MemberIdentity{*key, stored->cluster, stored->admission};
+    auto key = OMX_VALUE(stored ? SigningKey::from(stored->secret) : std::unexpected(stored.error()));
+    if (stored->admission.member != key.public_key()) return file("member.key").damaged(0);
+    return MemberIdentity{key, stored->cluster, stored->admission};
 }
 
 Status KeyStore::save_identity(const MemberIdentity& identity) const {
@@ -185,41 +182,37 @@ Status KeyStore::save_cluster_key(const SigningKey& key) const {
 
 Result<std::set<std::string>> KeyStore::names_of_members() const {
     auto all = members();
-    auto revoked = all ? revocations() : std::unexpected(all.error());
-    if (!revoked) return std::unexpected(revoked.error());
+    auto revoked = OMX_VALUE(all ? revocations() : std::unexpected(all.error()));
     std::set<std::string> names;
     for (const auto& each : *all)
-        if (!is_revoked(*revoked, each.member)) names.insert(lower_case(each.name));
+        if (!is_revoked(revoked, each.member)) names.insert(lower_case(each.name));
     return names;
 }
 
 Result<std::set<std::string>> KeyStore::names_in_tokens(int64_t now_s) const {
-    auto tokens = records_of<StoredNamedToken>(file(StoredNamedToken::kFile));
-    if (!tokens) return std::unexpected(tokens.error());
+    auto tokens = OMX_VALUE(records_of<StoredNamedToken>(file(StoredNamedToken::kFile)));
     std::set<std::string> names;
-    for (const auto& token : *tokens)
+    for (const auto& token : tokens)
         if (token.expires_s > now_s) names.insert(lower_case(token.name));
     return names;
 }
 
 Result<Admission> KeyStore::admit(const PublicKey& member, const Invitation& invitation, std::string_view wanted_name,
                                   int64_t now_s) const {
-    auto key = cluster_key();
-    if (!key) return std::unexpected(key.error());
+    auto key = OMX_VALUE(cluster_key());
     Admission admission;
     // The name is chosen under the lock, since the gate and `cluster add` may admit at the same time.
     OMX_TRY(file("members").update([&](Lines& lines) -> Status {
         auto taken = names_of_members();
-        auto reserved = taken ? names_in_tokens(now_s) : taken;
-        if (!reserved) return std::unexpected(reserved.error());
+        auto reserved = OMX_VALUE(taken ? names_in_tokens(now_s) : taken);
         auto name = invitation.name;
         if (name.empty()) {
-            taken->merge(*reserved);
+            taken->merge(reserved);
             name = as_member_name(wanted_name);
             if (taken->contains(lower_case(name))) name = extended_name(name, member);
         }
         if (taken->contains(lower_case(name))) return name_is_taken(name);
-        admission = Admission::make(*key, member, invitation.role, name);
+        admission = Admission::make(key, member, invitation.role, name);
         return add_once(lines, to_hex(admission)), Status();
     }));
     return admission;
@@ -254,9 +247,8 @@ Status KeyStore::add_address(const std::string& address) const {
 Result<JoinToken> KeyStore::issue_token(const Invitation& invitation, int64_t now_s) const {
     auto own = identity();
     auto key = own ? cluster_key() : std::unexpected(own.error());
-    auto secret = key ? random_secret() : std::unexpected(key.error());
-    if (!secret) return std::unexpected(secret.error());
-    StoredToken token{sha256_of(to_bytes(*secret)), now_s + JoinToken::kLifeS, invitation.role};
+    auto secret = OMX_VALUE(key ? random_secret() : std::unexpected(key.error()));
+    StoredToken token{sha256_of(to_bytes(secret)), now_s + JoinToken::kLifeS, invitation.role};
     const auto& name = invitation.name;
     if (name.empty()) {
         OMX_TRY(add_token(file(StoredToken::kFile), token, now_s));
@@ -264,12 +256,11 @@ Result<JoinToken> KeyStore::issue_token(const Invitation& invitation, int64_t no
         if (name != as_member_name(name))
             return fail(fmt::format("a member's name has at most {} letters, digits, '.', '_' and '-'; try {}",
                                     kMaxMemberNameBytes, as_member_name(name)));
-        auto taken = names_of_members();
-        if (!taken) return std::unexpected(taken.error());
-        if (taken->contains(lower_case(name))) return name_is_taken(name);
+        auto taken = OMX_VALUE(names_of_members());
+        if (taken.contains(lower_case(name))) return name_is_taken(name);
         OMX_TRY(add_token(file(StoredNamedToken::kFile), StoredNamedToken{token, name}, now_s));
     }
-    return JoinToken{key->public_key(), own->admission.member, *secret};
+    return JoinToken{key->public_key(), own->admission.member, secret};
 }
 
 Result<Invitation> KeyStore::redeem_token(const Secret& secret, int64_t now_s) const {

@@ -75,11 +75,10 @@ Status PrivateFile::update(const std::function<Status(Lines&)>& change) const {
     // Not the directory itself, because NFS locks only files that are open for writing.
     UniqueFd lock(open((directory / "lock").c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0600));
     if (!lock || flock(lock.get(), LOCK_EX) != 0) return fail_errno("can't write to " + printable(directory.string()));
-    auto before = read();
-    if (!before) return std::unexpected(before.error());
-    auto lines = *before;
+    auto before = OMX_VALUE(read());
+    auto lines = before;
     OMX_TRY(change(lines));
-    return lines == *before ? Status() : replace(lines);
+    return lines == before ? Status() : replace(lines);
 }
 
 Status PrivateFile::replace(const Lines& lines) const {

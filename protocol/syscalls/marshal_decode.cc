@@ -367,11 +367,10 @@ Result<CallHead> peek_call(View body) {
 
 Result<HomeCall> decode_call(View body, Arena& arena) {
     Reader in(body);
-    auto head = read_head(in);
-    if (!head) return std::unexpected(head.error());
-    const Row* row = find_row(head->nr);
-    if (!row) return fail(fmt::format("a call frame asks for system call {}, which is not in the table", head->nr));
-    HomeCall call{.tid = head->tid, .nr = head->nr, .guest = head->args};
+    auto head = OMX_VALUE(read_head(in));
+    const Row* row = find_row(head.nr);
+    if (!row) return fail(fmt::format("a call frame asks for system call {}, which is not in the table", head.nr));
+    HomeCall call{.tid = head.tid, .nr = head.nr, .guest = head.args};
     const Args& described = form_of(*row, call.guest).args();
     Decoder decoder(*row, call, in, arena);
     for (uint8_t i = 6; i-- > 0;) decoder.argument(i, described[i]);

@@ -83,18 +83,17 @@ bool remove_stale(const sockaddr_un& name) {
 }
 
 Result<UniqueFd> listen_unix(const Address& address) {
-    auto name = unix_name(address);
-    if (!name) return std::unexpected(name.error());
+    auto name = OMX_VALUE(unix_name(address));
     auto socket = stream_socket(AF_UNIX);
     if (!socket) return fail_errno("socket");
-    auto bound = [&] { return bind(socket.get(), reinterpret_cast<sockaddr*>(&*name), sizeof *name) == 0; };
+    auto bound = [&] { return bind(socket.get(), reinterpret_cast<sockaddr*>(&name), sizeof name) == 0; };
     if (!bound()) {
         int code = errno;
         struct stat file{};
-        if (code == EADDRINUSE && lstat(name->sun_path, &file) == 0 && !S_ISSOCK(file.st_mode))
+        if (code == EADDRINUSE && lstat(name.sun_path, &file) == 0 && !S_ISSOCK(file.st_mode))
             return failed(EEXIST, fmt::format("can't listen on {}: that file exists and is not a socket; choose "
                                               "another path", address.text()));
-        if (code != EADDRINUSE || !remove_stale(*name) || !bound()) return failed(code, listen_error(address, code));
+        if (code != EADDRINUSE || !remove_stale(name) || !bound()) return failed(code, listen_error(address, code));
     }
     if (listen(socket.get(), kBacklog) != 0) return failed(errno, listen_error(address, errno));
     return socket;
@@ -112,11 +111,10 @@ int connect_within(int socket, const sockaddr* name, socklen_t bytes, Deadline d
 }
 
 Result<UniqueFd> connect_unix(const Address& address, Deadline deadline) {
-    auto name = unix_name(address);
-    if (!name) return std::unexpected(name.error());
+    auto name = OMX_VALUE(unix_name(address));
     auto socket = stream_socket(AF_UNIX);
     if (!socket) return fail_errno("socket");
-    int code = connect_within(socket.get(), reinterpret_cast<sockaddr*>(&*name), sizeof *name, deadline);
+    int code = connect_within(socket.get(), reinterpret_cast<sockaddr*>(&name), sizeof name, deadline);
     if (code != 0) return failed(code, connect_error(address, code));
     return socket;
 }
@@ -183,10 +181,9 @@ Result<std::string> peer_address(int socket) {
 
 Result<UniqueFd> listen_on(const Address& address) {
     if (address.is_unix) return listen_unix(address);
-    auto endpoints = endpoints_of(address.host, address.port);
-    if (!endpoints) return std::unexpected(endpoints.error());
+    auto endpoints = OMX_VALUE(endpoints_of(address.host, address.port));
     int code = EADDRNOTAVAIL;
-    for (auto& e : *endpoints) {
+    for (auto& e : endpoints) {
         auto socket = stream_socket(e.family());
         int on = 1;
         if (socket) setsockopt(socket.get(), SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
@@ -201,10 +198,9 @@ Result<UniqueFd> listen_on(const Address& address) {
 Result<UniqueFd> connect_to(const Address& address, int timeout_ms) {
     auto deadline = deadline_in(std::chrono::milliseconds(timeout_ms));
     if (address.is_unix) return connect_unix(address, deadline);
-    auto endpoints = endpoints_of(address.host, address.port);
-    if (!endpoints) return std::unexpected(endpoints.error());
+    auto endpoints = OMX_VALUE(endpoints_of(address.host, address.port));
     int code = EADDRNOTAVAIL;
-    for (auto& e : *endpoints) {
+    for (auto& e : endpoints) {
         auto socket = stream_socket(e.family());
         if (socket) send_unpaced(socket.get());
         code = socket ? connect_within(socket.get(), e.get(), e.bytes, deadline) : errno;

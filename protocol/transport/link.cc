@@ -224,10 +224,9 @@ Result<std::optional<Frame>> Link::Impl::receive() {
     auto header = buffer.peek();
     auto room = buffer.room(sizeof(FrameHeader) + (header ? header->length : 0));
     if (room.empty()) return broken({"out of memory for a frame of the link", ENOMEM});
-    auto got = received(channel->receive(room.data(), room.size()));
-    if (!got) return std::unexpected(got.error());
-    if (*got == 0) return std::nullopt;
-    buffer.arrived(*got);
+    auto got = OMX_VALUE(received(channel->receive(room.data(), room.size())));
+    if (got == 0) return std::nullopt;
+    buffer.arrived(got);
     return parse();
 }
 
@@ -314,9 +313,8 @@ Result<std::optional<Frame>> Link::receive() {
 Result<Frame> Link::receive_wait(int timeout_ms) {
     auto deadline = Clock::now() + std::chrono::milliseconds(timeout_ms);
     for (;;) {
-        auto frame = receive();
-        if (!frame) return std::unexpected(frame.error());
-        if (*frame) return **frame;
+        auto frame = OMX_VALUE(receive());
+        if (frame) return *frame;
         bool sending = impl_->has_output();
         if (!await_events(fd(), sending ? POLLIN | POLLOUT : POLLIN, deadline))
             return late(fmt::format("no answer over the link within {} ms", timeout_ms));

@@ -136,14 +136,12 @@ Result<uid_t> peer_uid(int socket) {
         auto credentials = OMX_VALUE(peer_credentials(socket));
         return credentials.uid;
     }
-    auto ours = end_of(socket, getsockname);
-    if (!ours) return std::unexpected(ours.error());
-    auto peer = end_of(socket, getpeername);
-    if (!peer) return std::unexpected(peer.error());
-    if (!peer->is_loopback() || !ours->is_loopback())
+    auto ours = OMX_VALUE(end_of(socket, getsockname));
+    auto peer = OMX_VALUE(end_of(socket, getpeername));
+    if (!peer.is_loopback() || !ours.is_loopback())
         return fail("the user at the other end is not known: the connection comes from another machine");
     // A socket that nobody holds any more is listed as root's: never take its uid for an answer.
-    auto theirs = find_tcp_socket(*peer, *ours);
+    auto theirs = find_tcp_socket(peer, ours);
     if (theirs && theirs->state == TCP_ESTABLISHED && theirs->inode != 0) return theirs->uid;
     return fail("the user at the other end is not known: no process holds that end of the connection");
 }

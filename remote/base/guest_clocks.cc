@@ -126,11 +126,10 @@ void GuestClocks::heard(const ClockFrame& said) {
 Status GuestClocks::settle() {
     if (settled_) return {};
     if (!gap_.known()) return fail("home has not said what its clocks show");
-    auto own = read_offsets(offsets_.get());
-    if (!own) return std::unexpected(own.error());
+    auto own = OMX_VALUE(read_offsets(offsets_.get()));
     ahead_ = gap_.ahead();
     int64_t boottime = monotonic() + home_.boottime - read_clock(CLOCK_BOOTTIME).count();
-    OMX_TRY(write_offsets(offsets_.get(), {own->monotonic + ahead_, own->boottime + boottime}));
+    OMX_TRY(write_offsets(offsets_.get(), {own.monotonic + ahead_, own.boottime + boottime}));
     offsets_.reset();
     settle_without_namespace();
     return {};

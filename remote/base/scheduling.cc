@@ -24,9 +24,8 @@ bool set_policy(HomeTid tid, const Scheduling& s) {
 }  // namespace
 
 Result<SchedulingHere> SchedulingHere::of_this_node(bool all_cpus) {
-    auto own = scheduling_of(HomeTid());
-    if (!own) return std::unexpected(own.error());
-    return SchedulingHere(std::move(*own), cpus_of_memory_nodes(), all_cpus);
+    auto own = OMX_VALUE(scheduling_of(HomeTid()));
+    return SchedulingHere(std::move(own), cpus_of_memory_nodes(), all_cpus);
 }
 
 void SchedulingHere::keep_within(const CpuNumbers& homes) {

@@ -348,13 +348,11 @@ Status MigrationSource::send_home(Process& p) {
     std::vector<HomeTid> threads(p.threads.begin(), p.threads.end());
     auto& last = p.homing->dies_of;
     if (last && is_fault(last->info)) std::erase(threads, last->tid);        // it gets no further
-    auto has_run = step_out_of_vdsos(threads, p.vdsos);
-    if (!has_run) return std::unexpected(has_run.error());
-    if (*has_run) mappings_.tell_stores(p, SYS_exit_group, {});
-    auto capture = capture_guest(p.pid, through, [this](FileId id) { return mappings_.file_of(id); }, not_missed(p),
-                                 p.homing->dies_of ? Sharing::ends : Sharing::goes_on);
-    if (!capture) return std::unexpected(capture.error());
-    auto& image = capture->image;
+    auto has_run = OMX_VALUE(step_out_of_vdsos(threads, p.vdsos));
+    if (has_run) mappings_.tell_stores(p, SYS_exit_group, {});
+    auto capture = OMX_VALUE(capture_guest(p.pid, through, [this](FileId id) { return mappings_.file_of(id); }, not_missed(p),
+                                 p.homing->dies_of ? Sharing::ends : Sharing::goes_on));
+    auto& image = capture.image;
     for (bool leader : {true, false})
         for (pid_t tid : p.threads)
             if ((tid == p.pid.value) == leader) image.threads.push_back(state_of(*guests_.thread(HomeTid(tid))));
@@ -370,13 +368,13 @@ Status MigrationSource::send_home(Process& p) {
     timekeeper_.collect_cpu_timers(p, image);
     auto locked = [](auto& g) { return g.traits & trait::locked; };     // munlockall, of which nobody tells, ends it
     if (std::ranges::any_of(image.regions, locked)) image.locks_future = p.locks_future;
-    OMX_TRY(ask_the_kernel(p, *capture));
+    OMX_TRY(ask_the_kernel(p, capture));
     OMX_TRY(setup_.cpu.convert_leaving(image, !asks_for_relay(p.homing->reason)));
     std::vector<AddressRange> in_place;
     p.homing->ahead = std::move(p.going_ahead);        // which watches it until all has gone
     if (auto& ahead = p.homing->ahead; ahead && ahead->reason == p.homing->reason)
-        in_place = ahead->copy.settle(capture->own, capture->watched, image.regions);
-    p.homing->own = std::move(capture->own);
+        in_place = ahead->copy.settle(capture.own, capture.watched, image.regions);
+    p.homing->own = std::move(capture.own);
     p.homing->regions = image.regions;
     p.homing->files = image.files;
     Bytes body = to_bytes(image);

@@ -150,9 +150,8 @@ void CheckpointSource::end_snapshot(HomePid pid) {
 Result<bool> CheckpointSource::send_part(Record& record, PageSource& source) {
     constexpr size_t kRunBytes = 124 << 10, kBytesPerTurn = 1 << 20;
     for (size_t bytes = 0; bytes < kBytesPerTurn;) {
-        auto run = source.next(kRunBytes);
-        if (!run) return std::unexpected(run.error());
-        const auto& pages = *run;
+        auto run = OMX_VALUE(source.next(kRunBytes));
+        const auto& pages = run;
         if (!pages) return true;
         bytes += std::max<size_t>(pages->bytes.size(), kPage);
         send_changed(record, *pages);

@@ -121,13 +121,12 @@ Result<NodeOptions> with_policy(NodeOptions o, const Policy& policy) {
 
 Status NodeConfig::load(LoadedPolicy loaded) {
     if (is_loaded_ && !loaded.mistake.empty()) return fail(loaded.mistake);
-    auto next = with_policy(given_, loaded.policy);
-    if (!next) return std::unexpected(next.error());
-    if (std::exchange(is_loaded_, true) && fixed_at_start(*next) != fixed_at_start(options_)) {
+    auto next = OMX_VALUE(with_policy(given_, loaded.policy));
+    if (std::exchange(is_loaded_, true) && fixed_at_start(next) != fixed_at_start(options_)) {
         node_log("cpus, name, listen, metrics, join, discover, insecure and low-latency change only at a restart");
-        fixed_at_start(*next) = fixed_at_start(options_);
+        fixed_at_start(next) = fixed_at_start(options_);
     }
-    options_ = within_memory(std::move(*next));
+    options_ = within_memory(std::move(next));
     policy_ = std::move(loaded.policy);
     return {};
 }

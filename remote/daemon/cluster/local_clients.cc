@@ -15,12 +15,11 @@ void LocalClients::stop_listening() {
 }
 
 Status LocalClients::listen(const std::string& name) {
-    auto listener = listen_as_daemon(name);
-    if (!listener) return std::unexpected(listener.error());
+    auto listener = OMX_VALUE(listen_as_daemon(name));
     stop_listening();
     name_ = name;
     is_shared_ = is_system_service();
-    listener_.watch(std::move(*listener), [this] { on_connection(); });
+    listener_.watch(std::move(listener), [this] { on_connection(); });
     return {};
 }
 

@@ -175,12 +175,10 @@ Status Node::serve_metrics() {
 
 Status Node::start() {
     bool has_key = !options_.insecure && KeyStore::of_user().is_member();
-    auto address = permitted_address(options_, has_key);
-    if (!address) return std::unexpected(address.error());
+    auto address = OMX_VALUE(permitted_address(options_, has_key));
     if (options_.low_latency) {
-        auto held = hold_latency();
-        if (!held) return std::unexpected(held.error());
-        latency_ = std::move(*held);
+        auto held = OMX_VALUE(hold_latency());
+        latency_ = std::move(held);
     }
     auto set = stop_signals();
     sigaddset(&set, SIGCHLD);
@@ -192,11 +190,10 @@ Status Node::start() {
     OMX_TRY(accounts_.start(limits_of(options_)));
     OMX_TRY(exports_.configure(options_.exports, options_.patience_s));
     pieces_.start();
-    if (has_key && !address->is_unix) OMX_TRY(open_gate());
+    if (has_key && !address.is_unix) OMX_TRY(open_gate());
     make_spare();                              // before anybody can see that we listen
-    auto listener = has_key && options_.listen.empty() ? listen_on_free_port(*address, KeyStore::of_user()) : listen_when_free(*address);
-    if (!listener) return std::unexpected(listener.error());
-    listener_ = std::move(*listener);
+    auto listener = OMX_VALUE(has_key && options_.listen.empty() ? listen_on_free_port(address, KeyStore::of_user()) : listen_when_free(address));
+    listener_ = std::move(listener);
     if (options_.starter < 0) admin_.check_sandbox();
     admin_.follow_rules();
     OMX_TRY(cluster_.start(listener_.get()));
@@ -205,11 +202,11 @@ Status Node::start() {
     loop_.watch_readable(listener_.get(), [this] { on_connection(); });
     if (options_.starter >= 0)
         loop_.watch_readable(options_.starter, [this] { is_abandoned_ = true, loop_.unwatch_readable(options_.starter); });
-    auto bound = bound_address(listener_.get(), *address);
-    if (bound.loopback() && !address->loopback())
+    auto bound = bound_address(listener_.get(), address);
+    if (bound.loopback() && !address.loopback())
         print_to_stderr("omxsup node: warning: here {} means the loopback address {} (see /etc/hosts), which no other "
                         "machine can reach: listen on an address from `ip address`, or leave out --listen\n",
-                        address->host, bound.host);
+                        address.host, bound.host);
     if (options_.insecure)
         print_to_stderr("omxsup node: --insecure: whoever reaches {} can run any program here as user {}. "
                         "Anyone on the network can join this node's cluster and act as its users\n",
@@ -222,14 +219,12 @@ Status Node::start() {
 }
 
 Status Node::open_gate() {
-    auto key = SigningKey::generate();
-    if (!key) return std::unexpected(key.error());
+    auto key = OMX_VALUE(SigningKey::generate());
     bool are_served = has_served_keys(KeyStore::of_user());
-    auto greeting = gate_.emplace(loop_, key->public_key(), are_served, std::bind_front(&Node::begin_members_job, this)).start();
-    if (!greeting) return std::unexpected(greeting.error());
+    auto greeting = OMX_VALUE(gate_.emplace(loop_, key.public_key(), are_served, std::bind_front(&Node::begin_members_job, this)).start());
     ServedKeys::OnChange tell_gate;
     if (are_served) tell_gate = std::bind_front(&GateProcess::go_by, &*gate_);
-    return cluster_.use_keys({*key, greeting->credential, greeting->cluster}, std::bind_front(&Node::end_jobs_of, this), tell_gate);
+    return cluster_.use_keys({key, greeting.credential, greeting.cluster}, std::bind_front(&Node::end_jobs_of, this), tell_gate);
 }
 
 void Node::end_jobs_of(const PublicKey& member) {
@@ -242,10 +237,9 @@ void Node::end_jobs_of(const PublicKey& member) {
 Status Node::serve() {
     auto look_again_us = kSpareDelayUs;
     while (!(asked_to_end_ || is_abandoned_) || (interrupts_ < 2 && jobs() > 0)) {
-        auto turn = loop_.run_once(spare_ ? -1 : look_again_us);
-        if (!turn) return std::unexpected(turn.error());
-        look_again_us = *turn ? kSpareDelayUs : kNextLookUs;
-        if (!*turn && !spare_ && awaits_jobs() && has_free_cpu()) make_spare();
+        auto turn = OMX_VALUE(loop_.run_once(spare_ ? -1 : look_again_us));
+        look_again_us = turn ? kSpareDelayUs : kNextLookUs;
+        if (!turn && !spare_ && awaits_jobs() && has_free_cpu()) make_spare();
     }
     return {};
 }

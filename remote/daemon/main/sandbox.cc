@@ -91,9 +91,8 @@ Status unshare_namespaces() {
 Status enter_empty_root() {
     // Ours don't show outside; what is unmounted there meanwhile goes here, too.
     if (mount("", "/", nullptr, MS_REC | MS_SLAVE, nullptr) < 0) return fail_errno("can't keep mounts to ourselves");
-    auto root = mount_tmpfs("mode=755,size=4m");
-    if (!root) return std::unexpected(root.error());
-    if (chdir(root->c_str()) < 0 || mkdir("proc", 0755) < 0) return fail_errno("can't prepare the empty root");
+    auto root = OMX_VALUE(mount_tmpfs("mode=755,size=4m"));
+    if (chdir(root.c_str()) < 0 || mkdir("proc", 0755) < 0) return fail_errno("can't prepare the empty root");
     // A fresh proc may be mounted only while another, complete one is in sight: so before the old root goes.
     if (mount("proc", "proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, nullptr) < 0)
         return fail_errno("can't mount /proc (in a container whose /proc is partly covered the kernel forbids it; "
@@ -116,10 +115,9 @@ Result<UniqueFd> unshare_time() {
 }
 
 Status shift_time(int64_t seconds) {
-    auto fd = unshare_time();
-    if (!fd) return std::unexpected(fd.error());
+    auto fd = OMX_VALUE(unshare_time());
     auto text = fmt::format("monotonic {0} 0\nboottime {0} 0\n", seconds);
-    if (write(fd->get(), text.data(), text.size()) != static_cast<ssize_t>(text.size()))
+    if (write(fd.get(), text.data(), text.size()) != static_cast<ssize_t>(text.size()))
         return fail_errno(fmt::format("can't shift the clocks by {} s", seconds));
     return {};
 }

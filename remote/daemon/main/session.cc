@@ -86,10 +86,9 @@ void refuse(Link& link, const std::string& reason) {
 }
 
 Result<Hello> read_hello(Link& link) {
-    auto frame = link.receive_wait(kHandshakeMs);
-    if (!frame) return std::unexpected(frame.error());
-    if (frame->type != FrameType::hello) return fail(fmt::format("home began with a {} frame", name(frame->type)));
-    return decode<Hello>(frame->body);
+    auto frame = OMX_VALUE(link.receive_wait(kHandshakeMs));
+    if (frame.type != FrameType::hello) return fail(fmt::format("home began with a {} frame", name(frame.type)));
+    return decode<Hello>(frame.body);
 }
 
 // Why a guest of that home can't run here; nothing: it can.
@@ -124,9 +123,8 @@ Status adapt_to_home(WorkerSetup& worker, const Hello& home, const Hello& ours, 
     CpuNumbers homes{foregoes(options, "cpu-numbers") ? 1 : home.cpus, home.memory_nodes};
     worker.scheduling->keep_within(homes);
     if (!worker.scheduling->needs_folding()) return {};
-    auto filter = build_filter(true, worker.uses_stops);
-    if (!filter) return std::unexpected(filter.error());
-    worker.filter = std::move(*filter);
+    auto filter = OMX_VALUE(build_filter(true, worker.uses_stops));
+    worker.filter = std::move(filter);
     worker.numbering = std::make_unique<CpuNumbering>(homes);
     worker.clocks.fold_cpu_numbers(homes.cpus, homes.memory_nodes);
     return {};
@@ -226,23 +224,19 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     if (!lazily) OMX_DEBUG("big files are fetched whole: {}", lazily.error().what);
     w.userfaultfd = lazily && !foregoes(options, "userfaultfd");
     w.lazy_above = options.lazy_above, w.lazy_bytes = options.lazy_bytes;
-    auto scheduling = SchedulingHere::of_this_node(options.all_cpus);
-    if (!scheduling) return std::unexpected(scheduling.error());
-    w.scheduling = std::move(*scheduling);
+    auto scheduling = OMX_VALUE(SchedulingHere::of_this_node(options.all_cpus));
+    w.scheduling = std::move(scheduling);
     w.guest_nice = options.guest_nice;
     if (w.guest_nice) w.scheduling->keep_nicer_than(w.guest_nice);
     OMX_TRY(enter_empty_root());
     w.ns_last_pid.reset(open("/proc/sys/kernel/ns_last_pid", O_WRONLY | O_CLOEXEC));
     if (!w.ns_last_pid) return fail_errno("can't open ns_last_pid (a kernel without CONFIG_CHECKPOINT_RESTORE?)");
-    auto offsets = unshare_time();
-    if (!offsets) return std::unexpected(offsets.error());
-    auto clocks = GuestClocks::make(std::move(*offsets), options.test_skew[0]);
-    if (!clocks) return std::unexpected(clocks.error());
-    w.clocks = std::move(*clocks);
+    auto offsets = OMX_VALUE(unshare_time());
+    auto clocks = OMX_VALUE(GuestClocks::make(std::move(offsets), options.test_skew[0]));
+    w.clocks = std::move(clocks);
     w.uses_stops = foregoes(options, "killable-recv") || !notifications_are_reliable();
-    auto filter = build_filter(false, w.uses_stops);
-    if (!filter) return std::unexpected(filter.error());
-    w.filter = std::move(*filter);
+    auto filter = OMX_VALUE(build_filter(false, w.uses_stops));
+    w.filter = std::move(filter);
     OMX_TRY(drop_privileges());
     OMX_TRY(choose_next_id(w.ns_last_pid.get(), 300));          // proves that we may, before anybody relies on it
     std::vector<int> keep{w.ns_last_pid.get(), report, w.clocks.offsets(), w.clocks.pages()};
@@ -253,15 +247,12 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
 }
 
 Result<Readiness> get_ready(const SessionSetup& setup, const NodeOptions& options, int report) {
-    auto worker = lock_in(setup, options, report);
-    if (!worker) return std::unexpected(worker.error());
-    auto loop = Loop::make(loop_kind(options.link));
-    if (!loop) return std::unexpected(loop.error());
-    auto pid_max = pid_max_at_least(0);
-    if (!pid_max) return std::unexpected(pid_max.error());
+    auto worker = OMX_VALUE(lock_in(setup, options, report));
+    auto loop = OMX_VALUE(Loop::make(loop_kind(options.link)));
+    auto pid_max = OMX_VALUE(pid_max_at_least(0));
     (void)node_vdso();                         // looked up at its first use
-    Readiness ready{std::move(*worker), std::move(*loop), our_hello(options)};
-    ready.ours.pid_max = *pid_max;
+    Readiness ready{std::move(worker), std::move(loop), our_hello(options)};
+    ready.ours.pid_max = pid_max;
     return ready;
 }
 

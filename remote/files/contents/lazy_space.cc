@@ -60,10 +60,9 @@ Result<UniqueFd> take_descriptor(HomeTid tid, int number) {
 }
 
 Status LazySpace::adopt(HomeTid tid, int number, Loop& loop, Loop::Handler on_faults) {
-    auto fd = take_descriptor(tid, number);
-    if (!fd) return std::unexpected(fd.error());
-    OMX_TRY(shake_hands(fd->get()));
-    faults_ = std::move(*fd);
+    auto fd = OMX_VALUE(take_descriptor(tid, number));
+    OMX_TRY(shake_hands(fd.get()));
+    faults_ = std::move(fd);
     number_ = number;
     loop_ = &loop;
     loop.watch_readable(faults_.get(), std::move(on_faults));

@@ -58,18 +58,17 @@ UniqueFd ExportedFile::open_again() const {
 Result<ExportTree> ExportTree::open(const std::vector<std::string>& rules, const std::string& secrets) {
     ExportTree tree;
     for (const auto& text : rules) {
-        auto rule = ExportRule::parse(text);
-        if (!rule) return std::unexpected(rule.error());
-        UniqueFd root(::open(rule->path.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+        auto rule = OMX_VALUE(ExportRule::parse(text));
+        UniqueFd root(::open(rule.path.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
         if (!root)
-            return fail_errno(fmt::format("export {}: can't use the directory {}", rule->name, printable(rule->path)));
-        if (std::ranges::any_of(tree.exports_, [&](auto& other) { return other.rule.name == rule->name; }))
-            return fail(fmt::format("two exports are named {}; rename one", rule->name));
-        if (contains(rule->path, secrets))
+            return fail_errno(fmt::format("export {}: can't use the directory {}", rule.name, printable(rule.path)));
+        if (std::ranges::any_of(tree.exports_, [&](auto& other) { return other.rule.name == rule.name; }))
+            return fail(fmt::format("two exports are named {}; rename one", rule.name));
+        if (contains(rule.path, secrets))
             return fail(
                 fmt::format("export {} would contain this node's keys and policy in {}; choose a directory beside that",
-                            rule->name, printable(secrets)));
-        tree.exports_.push_back({std::move(*rule), std::move(root)});
+                            rule.name, printable(secrets)));
+        tree.exports_.push_back({std::move(rule), std::move(root)});
     }
     return tree;
 }

@@ -202,9 +202,8 @@ Result<UniqueFd> Protections::create_file() {
 
 Result<PageStore*> Protections::store_of(Protection& guest) {
     if (guest.pages) return &*guest.pages;
-    auto file = create_file();
-    if (!file) return std::unexpected(file.error());
-    return &guest.pages.emplace(std::move(*file));
+    auto file = OMX_VALUE(create_file());
+    return &guest.pages.emplace(std::move(file));
 }
 
 void Protections::share_pages(HomePid pid, PageStore& store, Ranges pages) {

@@ -94,9 +94,8 @@ Status PageStore::write(uint64_t address, View pages, const MayGrow& may_grow) {
 
 Status PageStore::write_locked(uint64_t address, View pages) {
     for (size_t at = 0; at < pages.size(); at += kPage) {
-        auto slot = locked_.add(pages.subspan(at, kPage));
-        if (!slot) return std::unexpected(slot.error());
-        set_written(address + at, *slot | kLocked);
+        auto slot = OMX_VALUE(locked_.add(pages.subspan(at, kPage)));
+        set_written(address + at, slot | kLocked);
     }
     return {};
 }

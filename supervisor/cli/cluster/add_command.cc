@@ -37,10 +37,9 @@ Status add_one(const KeyStore& store, const std::string& machine, AddOptions opt
         remark = tried ? *tried : tried.error().what;
         return {};
     };
-    auto added = add_over_ssh(store, is_ssh_place(machine) ? machine : "ssh://" + machine, options);
-    if (!added) return std::unexpected(added.error());
-    say_now(fmt::format("Added {} with key {}. Its node runs {}.{}", added->admission.name,
-                        fingerprint(added->admission.member), added->runs,
+    auto added = OMX_VALUE(add_over_ssh(store, is_ssh_place(machine) ? machine : "ssh://" + machine, options));
+    say_now(fmt::format("Added {} with key {}. Its node runs {}.{}", added.admission.name,
+                        fingerprint(added.admission.member), added.runs,
                         remark.empty() ? "" : fmt::format("\nBut {}.", remark)));
     return {};
 }

@@ -46,9 +46,8 @@ Status init(const KeyStore& store, const ClusterOptions& o) {
 }
 
 Status token(const KeyStore& store, const ClusterOptions& o) {
-    auto made = store.issue_token({o.role(), o.name}, std::time(nullptr));
-    if (!made) return std::unexpected(made.error());
-    fmt::print("{}\n", made->text());
+    auto made = OMX_VALUE(store.issue_token({o.role(), o.name}, std::time(nullptr)));
+    fmt::print("{}\n", made.text());
     std::fflush(stdout);
     auto members = members_of_cluster();
     auto port = members.empty() ? kDefaultPort : Address::parse(members.front().address).value_or(Address()).port;

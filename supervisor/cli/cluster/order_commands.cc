@@ -93,18 +93,17 @@ Result<std::vector<OrderOutcome>> order_members(const NodeChoice& where, const A
 }
 
 Status steer_members(const CtlOptions& options) {
-    auto outcomes = order_members(options.where, {options.verb, options.json});
-    if (!outcomes) return std::unexpected(outcomes.error());
+    auto outcomes = OMX_VALUE(order_members(options.where, {options.verb, options.json}));
     bool prints_list = options.where.all && options.json;
     auto items = Json::array();
-    for (const auto& [member, output] : *outcomes) {
+    for (const auto& [member, output] : outcomes) {
         if (output && !prints_list) fmt::print("{}", *output);
         auto error = output || output.error().what.empty() ? "it has failed" : output.error().what;
         items.append(output ? Json::parse(output->substr(0, output->find('\n')))
                             : Json::object({{"name", member}, {"error", error}}));
     }
     if (prints_list) fmt::print("{}", items.lines());
-    return std::ranges::all_of(*outcomes, [](auto& each) { return each.output.has_value(); }) ? Status() : fail("");
+    return std::ranges::all_of(outcomes, [](auto& each) { return each.output.has_value(); }) ? Status() : fail("");
 }
 
 }  // namespace omx

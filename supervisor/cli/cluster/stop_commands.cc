@@ -28,9 +28,8 @@ public:
     }
 
     Status on_this_machine() {
-        auto own = store_.identity();
-        if (!own) return std::unexpected(own.error());
-        const auto& name = own->admission.name;
+        auto own = OMX_VALUE(store_.identity());
+        const auto& name = own.admission.name;
         return report(name, change_node(store_, service_, change_, progress_of(name)));
     }
 
@@ -110,13 +109,12 @@ Status stop_members(const KeyStore& store, const ClusterOptions& o) {
 
 // Members are forgotten instead of revoked, because a revocation would end their processes on the remaining nodes.
 Status destroy_cluster(const KeyStore& store, const ClusterOptions& o) {
-    auto admin = ClusterAdmin::open(store);
-    if (!admin) return std::unexpected(admin.error());
-    auto others = admin->members();
+    auto admin = OMX_VALUE(ClusterAdmin::open(store));
+    auto others = admin.members();
     OMX_TRY(confirm_destruction(others.size(), o));
-    std::erase_if(others, [&](auto& member) { return admin->is_this_machine(member); });
+    std::erase_if(others, [&](auto& member) { return admin.is_this_machine(member); });
     ClusterChange change(store, o, NodeChange::Action::leave, {"has not left", "leave"});
-    auto gone = change.on_others(*admin, others);
+    auto gone = change.on_others(admin, others);
     for (const auto& member : gone) OMX_TRY(store.forget_member(member.member));
     if (auto left = others.size() - gone.size())
         return fail(

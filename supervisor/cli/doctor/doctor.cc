@@ -145,24 +145,21 @@ Finding examine_policy() {
 Result<std::vector<Line>> try_node(const std::string& text) {
     auto start = Clock::now();
     trust_other_users(true);                               // a hello and pings give the node no power
-    auto channel = open_node_channel(text, {.timeout_ms = kConnectMs});
-    if (!channel) return std::unexpected(channel.error());
+    auto channel = OMX_VALUE(open_node_channel(text, {.timeout_ms = kConnectMs}));
     auto connect_us = microseconds_since(start);
-    auto owner = (*channel)->key() ? Status() : check_listener_owner((*channel)->fd());
-    auto loop = Loop::make();
-    if (!loop) return std::unexpected(loop.error());
-    Link link(std::move(*channel), Loop::none());
+    auto owner = channel->key() ? Status() : check_listener_owner(channel->fd());
+    OMX_TRY(Loop::make());
+    Link link(std::move(channel), Loop::none());
     auto ours = hello_of_home("omxsup doctor");
     ours.allows_richer_cpu = load_policy().policy.allows_richer_cpus();
-    auto node = greet(link, text, ours);
-    if (!node) return std::unexpected(node.error());
+    auto node = OMX_VALUE(greet(link, text, ours));
     auto hello_us = microseconds_since(start);
     std::vector<Line> lines{
-        {"node", found(fmt::format("{}, kernel {}, uid {}", node->host, node->kernel, node->uid))},
-        {"node's version", found(fmt::format("both ends speak protocol {}", node->version))},
-        {"node's process numbers", compare_pid_max(ours, *node)},
-        {"node's CPU", compare_cpus(ours, *node)},
-        {"node's hard limits", compare_limits(*node)},
+        {"node", found(fmt::format("{}, kernel {}, uid {}", node.host, node.kernel, node.uid))},
+        {"node's version", found(fmt::format("both ends speak protocol {}", node.version))},
+        {"node's process numbers", compare_pid_max(ours, node)},
+        {"node's CPU", compare_cpus(ours, node)},
+        {"node's hard limits", compare_limits(node)},
     };
     if (!owner)
         lines.push_back({"node's owner", degraded(fmt::format("{} {}", place_of_address(text), owner.error().what),

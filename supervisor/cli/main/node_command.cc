@@ -25,25 +25,23 @@ std::string option_in(const std::string& word) {
 }
 
 Status enter_system_service(const NodeOptions& o) {
-    auto keys = open_keys(ServiceKind::system, o.token ? IfAbsent::create : IfAbsent::fail);
-    if (!keys) return std::unexpected(keys.error());
+    auto keys = OMX_VALUE(open_keys(ServiceKind::system, o.token ? IfAbsent::create : IfAbsent::fail));
     if (o.writes_log && mkdir(kSystemLogDirectory, 0755) == 0)
         std::ignore = chown(kSystemLogDirectory, system_account().value_or(0), -1);
     OMX_TRY(become_system_service());
-    if (o.token || keys->is_member()) return {};
+    if (o.token || keys.is_member()) return {};
     return fail("the system service is in no cluster; run `omxsup cluster init --system`");
 }
 
 // They count for less than the command line and the policy.
 Result<NodeOptions> with_stored_options(const NodeOptions& given, const KeyStore& store) {
-    auto words = store.is_member() && !given.insecure ? store.node_options() : std::vector<std::string>();
-    if (!words) return std::unexpected(words.error());
-    std::erase_if(*words, [&](auto& word) { return given.given.contains(option_in(word)); });
-    if (words->empty()) return given;
-    words->insert(words->begin(), {"omxsup", "node"});
-    words->insert(words->end(), given.words.begin(), given.words.end());
-    std::vector<char*> arguments(words->size());
-    std::ranges::transform(*words, arguments.begin(), [](auto& word) { return word.data(); });
+    auto words = OMX_VALUE(store.is_member() && !given.insecure ? store.node_options() : std::vector<std::string>());
+    std::erase_if(words, [&](auto& word) { return given.given.contains(option_in(word)); });
+    if (words.empty()) return given;
+    words.insert(words.begin(), {"omxsup", "node"});
+    words.insert(words.end(), given.words.begin(), given.words.end());
+    std::vector<char*> arguments(words.size());
+    std::ranges::transform(words, arguments.begin(), [](auto& word) { return word.data(); });
     auto line = parse_command_line(static_cast<int>(arguments.size()), arguments.data());
     if (!line) return fail(fmt::format("correct or delete {}", printable((store.directory() / "options").native())));
     auto options = std::get<NodeOptions>(line->invocation);

@@ -44,9 +44,8 @@ Result<Admission> ClusterAdmin::find(const std::string& which) const {
 Result<std::vector<Admission>> ClusterAdmin::select(const std::vector<std::string>& names) const {
     auto chosen = names.empty() ? members_ : std::vector<Admission>();
     for (const auto& name : names) {
-        auto member = find(name);
-        if (!member) return std::unexpected(member.error());
-        if (!std::ranges::count(chosen, member->member, &Admission::member)) chosen.push_back(*member);
+        auto member = OMX_VALUE(find(name));
+        if (!std::ranges::count(chosen, member.member, &Admission::member)) chosen.push_back(member);
     }
     std::ranges::stable_partition(chosen, [this](auto& member) { return is_this_machine(member); });
     return chosen;

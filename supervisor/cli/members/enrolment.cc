@@ -49,12 +49,11 @@ Status join_here(const KeyStore& store, const std::vector<std::string>& members,
     if (!token) return fail("--token: " + token.error().what);
     bool was_member = store.is_member();
     if (was_member) {
-        auto own = store.identity();
-        if (!own) return std::unexpected(own.error());
-        if (own->cluster != token->cluster)
+        auto own = OMX_VALUE(store.identity());
+        if (own.cluster != token->cluster)
             return fail("this machine is in another cluster; run `omxsup cluster leave` first");
         // So the same command line starts the node again.
-        if (!is_removed(store, *own, members, *token)) return {};
+        if (!is_removed(store, own, members, *token)) return {};
     }
     Status joined = fail("--token needs --join with the machine that issued it");
     for (const auto& member : members)

@@ -49,11 +49,10 @@ std::optional<Result<std::string>> change_by_order(const ClusterAdmin& admin, co
 
 Result<std::string> change_by_ssh(const std::string& place, const Admission& member, const MemberChange& how) {
     SshSession ssh;
-    auto login = log_in_by_ssh(ssh, place, kSshChange, how.service, how.may_prompt);
-    if (!login) return std::unexpected(login.error());
-    OMX_TRY(ssh.send_line(to_hex(SshChangeRequest{.member = member.member, .change = how.change}), *login));
-    login->prompts = true;  // Its guests may need any time to go home.
-    auto phrase = next_ssh_answer(ssh, *login, how.on_progress);
+    auto login = OMX_VALUE(log_in_by_ssh(ssh, place, kSshChange, how.service, how.may_prompt));
+    OMX_TRY(ssh.send_line(to_hex(SshChangeRequest{.member = member.member, .change = how.change}), login));
+    login.prompts = true;  // Its guests may need any time to go home.
+    auto phrase = next_ssh_answer(ssh, login, how.on_progress);
     ssh.end(std::chrono::seconds(1));
     return phrase ? Result<std::string>(printable(*phrase)) : fail(phrase.error().what);
 }
@@ -66,9 +65,8 @@ Status serve_ssh_change(ServiceKind kind) {
     const auto store = OMX_VALUE(open_keys(kind));
     auto own = store.identity();
     if (!own || own->admission.member != request->member) return fail("that account does not have the member's key");
-    auto phrase = change_node(store, kind, request->change, tell_progress_by_ssh);
-    if (!phrase) return std::unexpected(phrase.error());
-    say_to_tunnel(*phrase);
+    auto phrase = OMX_VALUE(change_node(store, kind, request->change, tell_progress_by_ssh));
+    say_to_tunnel(phrase);
     return {};
 }
 

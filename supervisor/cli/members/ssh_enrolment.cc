@@ -65,16 +65,14 @@ public:
     explicit Applicant(ServiceKind service) : service_(service) {}
 
     Status run() {
-        auto invite = hear<Invite>();
-        if (!invite) return std::unexpected(invite.error());
-        if (auto sandbox = invite->needs_sandbox ? try_sandbox({}) : Status(); !sandbox)
+        auto invite = OMX_VALUE(hear<Invite>());
+        if (auto sandbox = invite.needs_sandbox ? try_sandbox({}) : Status(); !sandbox)
             return fail("it can run no guest: " + sandbox.error().what);
-        OMX_TRY(choose_keys(*invite));
-        auto key = SigningKey::generate();
-        if (!key) return std::unexpected(key.error());
-        OMX_TRY(apply(key->public_key()));
+        OMX_TRY(choose_keys(invite));
+        auto key = OMX_VALUE(SigningKey::generate());
+        OMX_TRY(apply(key.public_key()));
         auto welcome = hear<Welcome>();
-        auto settled = welcome ? settle(*key, *welcome) : std::unexpected(welcome.error());
+        auto settled = welcome ? settle(key, *welcome) : std::unexpected(welcome.error());
         std::string verdict;
         bool stays = settled && say_to_tunnel(to_hex(*settled)) && std::getline(std::cin, verdict) && verdict == kStay;
         if (!stays && is_new_ && !store_.has_cluster_key())
@@ -94,15 +92,14 @@ private:
         store_ = OMX_VALUE(open_keys(service_, IfAbsent::create));
         if (!store_.is_member())
             return node_is_running() ? fail("a node without keys runs there; stop it first") : Status();
-        auto present = store_.identity();
-        if (!present) return std::unexpected(present.error());
-        bool is_inviters = present->admission.member == invite.inviter;
+        auto present = OMX_VALUE(store_.identity());
+        bool is_inviters = present.admission.member == invite.inviter;
         separates_ = service_ == ServiceKind::personal && invite.machine != machine_name() &&
                      (is_inviters || has_another_machines_key(store_));
         if (separates_)
             store_ = KeyStore(own_machine_directory());
         else
-            present_.push_back(present->admission);
+            present_.push_back(present.admission);
         return {};
     }
 
@@ -122,9 +119,8 @@ private:
         }
         OMX_TRY(store_.add_revocations(welcome.revocations));
         if (!client.empty()) OMX_TRY(store_.add_address(Address{.host = client, .port = welcome.port}.text()));
-        auto runs = run_node(welcome.restart, options);
-        if (!runs) return std::unexpected(runs.error());
-        return Settled{address_of_own_node(server), *runs};
+        auto runs = OMX_VALUE(run_node(welcome.restart, options));
+        return Settled{address_of_own_node(server), runs};
     }
 
     [[nodiscard]] Result<std::string> run_node(AddOptions::Restart restart,
@@ -144,9 +140,8 @@ private:
 
 template <class Answer>
 Result<Answer> next_answer(SshSession& ssh, const SshLogin& login, const OnProgress& on_progress) {
-    auto line = next_ssh_answer(ssh, login, on_progress);
-    if (!line) return std::unexpected(line.error());
-    auto answer = from_hex<Answer>(*line);
+    auto line = OMX_VALUE(next_ssh_answer(ssh, login, on_progress));
+    auto answer = from_hex<Answer>(line);
     if (!answer) return fail("its answer makes no sense");
     return *answer;
 }
@@ -173,9 +168,8 @@ Result<AddedMachine> see_it_settle(SshSession& ssh, SshLogin login, const Welcom
                                    const AddOptions& options) {
     OMX_TRY(ssh.send_line(to_hex(welcome), login));
     login.prompts = true;  // Its guests may need any time to go home.
-    auto settled = next_answer<Settled>(ssh, login, options.on_progress);
-    if (!settled) return std::unexpected(settled.error());
-    AddedMachine added{welcome.admission, settled->address, settled->runs, is_new};
+    auto settled = OMX_VALUE(next_answer<Settled>(ssh, login, options.on_progress));
+    AddedMachine added{welcome.admission, settled.address, settled.runs, is_new};
     OMX_TRY(options.check(added));
     OMX_TRY(ssh.send_line(std::string(kStay), login));
     return added;
@@ -185,29 +179,26 @@ Result<AddedMachine> see_it_settle(SshSession& ssh, SshLogin login, const Welcom
 
 Result<AddedMachine> add_over_ssh(const KeyStore& store, const std::string& place, const AddOptions& options) {
     auto own = store.identity();
-    auto revocations = own ? store.revocations() : std::unexpected(own.error());
-    if (!revocations) return std::unexpected(revocations.error());
+    auto revocations = OMX_VALUE(own ? store.revocations() : std::unexpected(own.error()));
     SshSession ssh;
-    auto logged_in = log_in_by_ssh(ssh, place, kSshAdmit, options.service, options.may_prompt);
-    if (!logged_in) return std::unexpected(logged_in.error());
-    const auto& login = *logged_in;
+    auto logged_in = OMX_VALUE(log_in_by_ssh(ssh, place, kSshAdmit, options.service, options.may_prompt));
+    const auto& login = logged_in;
     OMX_TRY(
         ssh.send_line(to_hex(Invite{own->admission.member, machine_name(), options.role == MemberRole::node}), login));
     auto application = next_answer<Application>(ssh, login, options.on_progress);
-    Welcome welcome{own->cluster, {}, *revocations, options.port, options.restart};
-    auto admission =
-        application ? admission_for(store, *application, welcome, options) : std::unexpected(application.error());
-    if (!admission) return std::unexpected(admission.error());
-    welcome.admission = *admission;
-    bool is_new = admission->member == application->new_key;
+    Welcome welcome{own->cluster, {}, revocations, options.port, options.restart};
+    auto admission = OMX_VALUE(application ? admission_for(store, *application, welcome, options)
+                                           : std::unexpected(application.error()));
+    welcome.admission = admission;
+    bool is_new = admission.member == application->new_key;
     auto added = see_it_settle(ssh, login, welcome, is_new, options);
     // The far end needs a moment to undo its work.
     ssh.end(std::chrono::seconds(added ? 1 : 30));
-    if (!added && is_new) std::ignore = store.forget_member(admission->member);
+    if (!added && is_new) std::ignore = store.forget_member(admission.member);
     if (!added && added.error().code == kGuestsRemain) return added;
     if (!added) return std::unexpected(Error{added.error().what, kNodeFailed});
     if (Address::parse(added->address)) OMX_TRY(store.add_address(added->address));
-    OMX_TRY(store.save_login(admission->member, place));
+    OMX_TRY(store.save_login(admission.member, place));
     return added;
 }
 

@@ -26,9 +26,8 @@ Result<FileResponse> send_and_receive(Link& link, const FileRequest& request, co
     for (auto before = link.queued_bytes(); !link.flush(kPatienceMs); before = link.queued_bytes())
         if (link.queued_bytes() == before) return fail("it takes no data");
     for (pollfd readable{link.fd(), POLLIN, 0};;) {
-        auto received = link.receive();
-        if (!received) return std::unexpected(received.error());
-        if (const auto& frame = *received) {
+        auto received = OMX_VALUE(link.receive());
+        if (const auto& frame = received) {
             if (frame->type == FrameType::refuse) return fail(decode<Refuse>(frame->body).value_or(Refuse()).reason);
             body.assign(frame->body.begin(), frame->body.end());
             auto response = decode<FileResponse>(body);
@@ -104,10 +103,10 @@ FileNode::Connected FileNode::connect() {
     auto connection =
         std::make_unique<Connection>(Connection{std::make_unique<Link>(std::move(channel), Loop::none())});
     connection->link->send(FrameType::hello, 0, hello);
-    auto attached = exchange(*connection->link, {.op = Op::attach, .values = {client_}}, [] { return false; });
-    if (!attached) return std::unexpected(attached.error());
-    connection->uid = static_cast<uint32_t>(attached->values[0]),
-    connection->gid = static_cast<uint32_t>(attached->values[1]);
+    auto attached =
+        OMX_VALUE(exchange(*connection->link, {.op = Op::attach, .values = {client_}}, [] { return false; }));
+    connection->uid = static_cast<uint32_t>(attached.values[0]),
+    connection->gid = static_cast<uint32_t>(attached.values[1]);
     return connection;
 }
 
@@ -139,16 +138,15 @@ FileResponse FileNode::ask(FileRequest request) {
 }
 
 Result<FileResponse> FileNode::attempt(FileRequest request) {
-    auto taken = take_connection();
-    if (!taken) return std::unexpected(taken.error());
-    const auto& connection = **taken;
+    auto taken = OMX_VALUE(take_connection());
+    const auto& connection = *taken;
     if (request.op == Op::set_owner)
         swap_ids(request.values[0], connection.uid, geteuid()), swap_ids(request.values[1], connection.gid, getegid());
     auto response = exchange(*connection.link, request, [this] { return connect().has_value(); });
     if (!response) return response;
     swap_ids(response->facts.st_uid, connection.uid, geteuid()),
         swap_ids(response->facts.st_gid, connection.gid, getegid());
-    keep_connection(std::move(*taken));
+    keep_connection(std::move(taken));
     return response;
 }
 

@@ -36,10 +36,9 @@ Result<HeldProcess> take_over(HomePid pid) {
     auto job = job_of(pid);
     HeldProcess held{.pid = pid, .runs = true, .steering = steering_of(pid), .handover_lock = std::move(*lock),
                      .was_in_job = job.has_value()};
-    auto let_go = job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), false, &held.remote_cpu)
-                                         : MovedFrame{};
-    if (!let_go) return std::unexpected(let_go.error());
-    held.asleep = std::move(let_go->asleep);
+    auto let_go = OMX_VALUE(job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), false, &held.remote_cpu)
+                                         : MovedFrame{});
+    held.asleep = std::move(let_go.asleep);
     OMX_TRY(hold_running(held));
     return held;
 }
@@ -84,10 +83,9 @@ Result<std::vector<HeldProcess>> hold_all(HomePid root, bool family, bool may_pa
     // Only while we hold no lock, or two supervisors could wait for each other.
     await_handover(root, std::chrono::steady_clock::now() + kHandoverPatience);
     auto older = children_of(root);
-    auto first = take_over(root);                                  // which brings it home, with whom it shares memory
-    if (!first) return std::unexpected(first.error());
+    auto first = OMX_VALUE(take_over(root));                                  // which brings it home, with whom it shares memory
     std::vector<HeldProcess> all;
-    all.push_back(std::move(*first));
+    all.push_back(std::move(first));
     if (all.front().was_in_job) hold_new_descendants(all, older);
     auto mappings = inherited_memory(root);
     if (may_part) drop_separable(mappings, [&](HomePid pid) { return pid == root && all.front().steering.stays_with_sharers(); });
@@ -222,17 +220,15 @@ void put_back(HomePid pid, const JobStanding& was, RunOptions job) {
 }  // namespace
 
 Result<MovedFrame> take_on(HomePid pid, RunOptions job) {
-    auto former = inheritance_of(pid, job);
-    if (!former) return std::unexpected(former.error());
-    if (*former) (*former)->pass_to(job);
+    auto former = OMX_VALUE(inheritance_of(pid, job));
+    if (former) former->pass_to(job);
     else warn_of_ineffective_settings(job.rules.policy);
-    auto supervisor = hand_over(pid, job, *former ? (*former)->standing.cpu_suspects : std::vector<CpuFeatures>());
-    if (!supervisor) return std::unexpected(supervisor.error());
+    auto supervisor = OMX_VALUE(hand_over(pid, job, former ? former->standing.cpu_suspects : std::vector<CpuFeatures>()));
     if (job.where == RunOptions::Where::home) return MovedFrame{.step = MovedFrame::Step::done};
-    auto end = open_pidfd(supervisor->value);
+    auto end = open_pidfd(supervisor.value);
     auto moved = ask_to_move(pid, Wish::away);
     if (moved) return moved;
-    if (*former) put_back(pid, (*former)->standing, job);
+    if (former) put_back(pid, former->standing, job);
     else send_signal(end.get(), kLetGo);
     return moved;
 }

@@ -35,12 +35,11 @@ Result<MovedFrame> take_along(HomePid pid, const Address& node, int connection) 
 // By way of home. A job of this user opens the link itself. Any other process is attached, and becomes a job of its own.
 Result<MovedFrame> move_to_other_node(HomePid pid, const std::string& to, RunOptions job) {
     job.where = RunOptions::Where::on;
-    auto node = open_tunnel(to, job.patience_s);
-    if (!node) return std::unexpected(node.error());
-    job.node = *node;
+    auto node = OMX_VALUE(open_tunnel(to, job.patience_s));
+    job.node = node;
     auto supervisor = job_of(pid);
     if (auto users = supervisor ? users_of(HomePid(*supervisor)) : std::nullopt; users && users->effective == geteuid()) {
-        NodeSpec spec{*node, true, false, job.allows_richer_cpus, trusts_other_users()};
+        NodeSpec spec{node, true, false, job.allows_richer_cpus, trusts_other_users()};
         auto moved = ask_to_move(pid, Wish::away, std::string(kNodeRequest) + to_hex(spec));
         // After a refusal it goes back to its former supervisor, which has begun by the time of this answer.
         if (!moved && ask_to_move(pid, Wish::whose)) await_handover(pid, std::chrono::steady_clock::now() + kHandoverPatience);
@@ -52,9 +51,8 @@ Result<MovedFrame> move_to_other_node(HomePid pid, const std::string& to, RunOpt
 // A tunnel carries one job, so each attempt needs a login of its own. A process at home can't go straight anyway.
 Result<MovedFrame> move_over_ssh(HomePid pid, const std::string& place, const RunOptions& job) {
     if (auto standing = standing_in_job(pid); standing && standing->placed.place != "home") {
-        auto tunnel = open_tunnel(place, job.patience_s);
-        if (!tunnel) return std::unexpected(tunnel.error());
-        auto on = ask_to_move(pid, Wish::next_node, *tunnel);
+        auto tunnel = OMX_VALUE(open_tunnel(place, job.patience_s));
+        auto on = ask_to_move(pid, Wish::next_node, tunnel);
         if (on || was_interrupted() || on.error().code == EOWNERDEAD) return on;
     }
     return move_to_other_node(pid, place, job);
@@ -75,12 +73,11 @@ Result<std::string> address_of(const std::string& place) {
 }
 
 Result<MovedFrame> hand_to_balancer(HomePid pid, RunOptions job) {
-    auto nodes = nodes_of_cluster();
-    if (!nodes) return std::unexpected(nodes.error());
+    auto nodes = OMX_VALUE(nodes_of_cluster());
     job.balancing.daemon = daemon_socket_name();
     if (!job_of(pid)) return take_on(pid, job);
     auto done = ask_to_move(pid, Wish::balance, job.balancing.daemon);
-    bool is_in_cluster = !done || done->text.empty() || std::ranges::count(*nodes, done->text, &NodeRow::address);
+    bool is_in_cluster = !done || done->text.empty() || std::ranges::count(nodes, done->text, &NodeRow::address);
     return is_in_cluster ? done : ask_to_move(pid, Wish::home, {}, true);
 }
 
@@ -107,22 +104,20 @@ Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOpt
     }
     auto moved = ask_to_move(pid, Wish::away, to);
     if (!moved || moved->step != MovedFrame::Step::other_node) return moved;
-    auto found = Address::parse(moved->text) ? moved->text : address_of(to);
-    if (!found) return std::unexpected(found.error());
-    std::string node(place_of_address(*found));
+    auto found = OMX_VALUE(Address::parse(moved->text) ? moved->text : address_of(to));
+    std::string node(place_of_address(found));
     if (is_ssh_place(node)) return move_over_ssh(pid, node, job);
     if (node != to && node != moved->text) return move_process(pid, node, job);       // it may be its job's node after all
     auto address = Address::parse(node);
     // A member is known by its key, whoever runs it.
-    auto connection = address && has_cluster_identity() ? connect_to(*address, kConnectMs)
+    auto connection = OMX_VALUE(address && has_cluster_identity() ? connect_to(*address, kConnectMs)
                       : address                                    ? connect_to_node(node)
-                                                                   : std::unexpected(address.error());
-    if (!connection) return std::unexpected(connection.error());
-    auto on = take_along(pid, *address, connection->get());
+                                                                   : std::unexpected(address.error()));
+    auto on = take_along(pid, *address, connection.get());
     // A supervisor that died may have left an untraced deputy for the next one, whose attach ours would make fail.
     if (on || was_interrupted() || on.error().code == EOWNERDEAD) return on;
     if (Reason::from_peer(on.error().what).cause == Cause::hard_limit) return on;       // a detour through home would not help
-    connection->reset();
+    connection.reset();
     return move_to_other_node(pid, node, job);
 }
 

@@ -83,30 +83,28 @@ Status JobCut::await_answer(pid_t supervisor, Link& link) {
         if (!frame && frame.error().code == ETIMEDOUT) continue;
         if (!frame) return links_[supervisor].reset(), Status();
         if (frame->type == FrameType::library) {
-            auto report = decode<FreezeReport>(frame->body);
-            if (!report) return std::unexpected(report.error());
-            held_.insert(report->processes.begin(), report->processes.end());
-            for (auto& each : report->dumps) dumps_[each.process.home_pid] = std::move(each);
-            if (report->command == job_.pid) streams_ = report->streams;
-            if (report->dumps.empty() &&
-                (report->options.task_memory_bytes ||
-                 (!options_.task_memory_bytes && std::ranges::count(report->processes, tree_.front().pid))))
-                options_ = report->options, own_file_ = report->own_file.text();
+            auto report = OMX_VALUE(decode<FreezeReport>(frame->body));
+            held_.insert(report.processes.begin(), report.processes.end());
+            for (auto& each : report.dumps) dumps_[each.process.home_pid] = std::move(each);
+            if (report.command == job_.pid) streams_ = report.streams;
+            if (report.dumps.empty() &&
+                (report.options.task_memory_bytes ||
+                 (!options_.task_memory_bytes && std::ranges::count(report.processes, tree_.front().pid))))
+                options_ = report.options, own_file_ = report.own_file.text();
             deadline = monotonic_seconds() + kFreezePatienceS;
         }
         if (frame->type != FrameType::moved) continue;
-        auto said = decode<MovedFrame>(frame->body);
-        if (!said) return std::unexpected(said.error());
-        if (said->step == MovedFrame::Step::failed)
-            return std::unexpected(Error{said->text, said->text == kSavedByAnother ? EBUSY : 0});
-        if (said->step == MovedFrame::Step::done)
-            return said->text == kFreezeStepDone ? Status()
-                                                 : fail(
-                                                       "a release before 0.4 has started it; `omxsup detach` its "
-                                                       "processes, and save it by its pid");
-        if (said->bytes != last.bytes) deadline = monotonic_seconds() + kFreezePatienceS;
-        std::ignore = meter_.add(said->bytes - std::min(said->bytes, last.bytes));
-        last = std::move(*said);
+        auto said = OMX_VALUE(decode<MovedFrame>(frame->body));
+        if (said.step == MovedFrame::Step::failed)
+            return std::unexpected(Error{said.text, said.text == kSavedByAnother ? EBUSY : 0});
+        if (said.step == MovedFrame::Step::done)
+            return said.text == kFreezeStepDone ? Status()
+                                                : fail(
+                                                      "a release before 0.4 has started it; `omxsup detach` its "
+                                                      "processes, and save it by its pid");
+        if (said.bytes != last.bytes) deadline = monotonic_seconds() + kFreezePatienceS;
+        std::ignore = meter_.add(said.bytes - std::min(said.bytes, last.bytes));
+        last = std::move(said);
     }
     return fail(fmt::format("{}, and nothing has changed for {} s", last.text, kFreezePatienceS));
 }

@@ -141,10 +141,8 @@ int end_as(int status) {
 Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions& given) {
     auto& job = reader->job();
     auto options = options_for(job, given);
-    auto sign = claim_job(job);
-    if (!sign) return std::unexpected(sign.error());
-    auto file_claim = prepare_to_resume(options, job);
-    if (!file_claim) return std::unexpected(file_claim.error());
+    auto sign = OMX_VALUE(claim_job(job));
+    auto file_claim = OMX_VALUE(prepare_to_resume(options, job));
     OMX_TRY(check_machine(*reader));
     TransferMeter meter;
     auto fate = fate_of(*reader, given.file);
@@ -158,26 +156,23 @@ Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions
         meter.clear();
         OMX_TRY(warnings.ask());
     }
-    auto changed = ChangedFiles::check(job, terms, meter);
-    if (!changed) return std::unexpected(changed.error());
-    OMX_TRY(changed->recreate(*reader, meter));
+    auto changed = OMX_VALUE(ChangedFiles::check(job, terms, meter));
+    OMX_TRY(changed.recreate(*reader, meter));
     meter.clear();
-    auto init = JobInit::start(*reader, std::move(*sign));
-    if (!init) return std::unexpected(init.error());
+    auto init = OMX_VALUE(JobInit::start(*reader, std::move(sign)));
     auto foreground = std::ranges::find_if(job.processes,
                                            [&](auto& each) { return each.group == job.foreground && !each.is_zombie; });
     JobProxy proxy(
-        job, HomePid(init->outer_id(job.processes.front().pid).value),
-        HomePid(job.foreground && foreground != job.processes.end() ? init->outer_id(foreground->pid).value : 0));
-    OMX_TRY(changed->truncate());
+        job, HomePid(init.outer_id(job.processes.front().pid).value),
+        HomePid(job.foreground && foreground != job.processes.end() ? init.outer_id(foreground->pid).value : 0));
+    OMX_TRY(changed.truncate());
     if (options.saves.file.empty() && !given.stops_saving) warnings.warn_of_ended_saves();
-    warnings.print(changed->notices(), *init);
+    warnings.print(changed.notices(), init);
     // These options promise to leave the file alone.
     bool marks_file = !given.stops_saving && (options.saves.file.empty() || options.saves.has_file);
     if (marks_file) reader->mark(JobFate::ran_on);
-    options.clocks = init->clocks();
-    auto started =
-        start_supervisors(options, [&](Features) { return take_parked(job, *init, options.rules.steering); });
+    options.clocks = init.clocks();
+    auto started = start_supervisors(options, [&](Features) { return take_parked(job, init, options.rules.steering); });
     if (!started && marks_file) reader->mark(reader->header().fate);
     OMX_TRY(started);
     auto id = job.id;
@@ -185,12 +180,12 @@ Result<int> restore_job(std::unique_ptr<SaveReader> reader, const RestoreOptions
     std::vector<HomePid> pids;
     for (const auto& process : job.processes)
         if (!process.is_zombie && options.where != RunOptions::Where::home)
-            pids.emplace_back(init->outer_id(process.pid).value);
+            pids.emplace_back(init.outer_id(process.pid).value);
     reader.reset();
-    file_claim->reset();
+    file_claim.reset();
     for (auto pid : pids) std::ignore = ask_to_move(pid, Wish::away);
-    auto status = proxy.await_end(init->statuses());
-    init->release();
+    auto status = proxy.await_end(init.statuses());
+    init.release();
     // A job that saves itself knows better, and so does a save that has killed it.
     auto end = fate_by_status(status.value_or(SIGKILL));
     if (end != JobFate::ran_on && marks_file && options.saves.file.empty()) mark_save(given.file, id, end);

@@ -130,9 +130,8 @@ Status write_frozen(const JobCut& cut, SavedJob& job, FileContents& files, Outsi
     OMX_TRY(files.write(writer, meter));
     job.notes.shared_outputs = files.shared_outputs(outside);
     meter.begin("its directories are searched");
-    auto search = note_closed_files(job, meter);
-    if (!search) return std::unexpected(search.error());
-    job.notes.search = std::move(*search);
+    auto search = OMX_VALUE(note_closed_files(job, meter));
+    job.notes.search = std::move(search);
     meter.begin("its memory is written", expected_bytes);
     for (auto& [process, memory] : memories) OMX_TRY(memory.write(*process, writer, meter));
     return {};
@@ -187,10 +186,9 @@ Result<SaveOutcome> save_once(JobCut& cut, const JobIdentity& identity, const Sa
     OutsideHolders outside(job.processes);
     note_terminal(job);
     OMX_TRY(plan_tree(job));
-    auto streams = dump_descriptors(job, cut.streams(), files, outside);
-    if (!streams) return std::unexpected(streams.error());
+    auto streams = OMX_VALUE(dump_descriptors(job, cut.streams(), files, outside));
     // A terminal hangs up before the signal comes, and nothing tells whether the job has met the error meanwhile.
-    if (is_signalled && *streams == StreamsState::hung_up && (*writer)->earlier()) {
+    if (is_signalled && streams == StreamsState::hung_up && (*writer)->earlier()) {
         writer->reset();
         keep_earlier_save(options.file);
         writer = SaveWriter::open(options.file, identity.id);
@@ -209,14 +207,13 @@ Result<SaveOutcome> save_once(JobCut& cut, const JobIdentity& identity, const Sa
     // A shutdown allows little time, and syncs everything itself.
     if (!is_automatic || !ends_job) files.sync_file_systems(job.processes);
     OMX_TRY(meter.add(0));
-    auto notice = commit_save(job, **writer, options.file, is_automatic && ends_job,
-                              ends_job ? JobFate::ended_with_save : JobFate::ran_on);
-    if (!notice) return std::unexpected(notice.error());
-    SaveOutcome outcome{job.processes.size(), (*writer)->written_bytes(), *notice};
+    auto notice = OMX_VALUE(commit_save(job, **writer, options.file, is_automatic && ends_job,
+                                        ends_job ? JobFate::ended_with_save : JobFate::ran_on));
+    SaveOutcome outcome{job.processes.size(), (*writer)->written_bytes(), notice};
     // A restore may follow as soon as the job has ended.
     writer->reset();
     claim->reset();
-    tell_leader(leader, std::string(kSaveSucceeded) + *notice);
+    tell_leader(leader, std::string(kSaveSucceeded) + notice);
     if (ends_job && TransferMeter::is_interrupted())
         mark_save(options.file, job.id, JobFate::ran_on);
     else if (auto ended = ends_job ? cut.end(real_path_of(options.file)) : Status(); !ended)

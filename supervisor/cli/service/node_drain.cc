@@ -56,10 +56,9 @@ Status end_drained_node(bool ends_guests) {
 }  // namespace
 
 Result<std::string> keeping_switches(const std::function<Result<std::string>(NodeDrain&)>& change) {
-    auto before = node_is_running() ? command_node("status") : NodeStatus();
-    if (!before) return std::unexpected(before.error());
+    auto before = OMX_VALUE(node_is_running() ? command_node("status") : NodeStatus());
     const Interruptions interruptions;
-    NodeDrain drain(*before);
+    NodeDrain drain(before);
     auto outcome = change(drain);
     drain.reopen();
     return outcome;
@@ -97,18 +96,17 @@ void NodeDrain::reopen() const {
 
 Status NodeDrain::stop_node(StuckGuests stuck, const OnProgress& on_progress,
                             const std::function<Status()>& before_stop) {
-    auto left = node_is_running() ? await_guests(on_progress) : std::vector<GuestRow>();
-    if (!left) return std::unexpected(left.error());
-    if (!left->empty() && stuck == StuckGuests::keep)
+    auto left = OMX_VALUE(node_is_running() ? await_guests(on_progress) : std::vector<GuestRow>());
+    if (!left.empty() && stuck == StuckGuests::keep)
         return std::unexpected(Error{fmt::format("its node keeps running for guests that do not leave: {}. Their home "
                                                  "may be asleep or short of memory; try again when it is back",
-                                                 guests_by_owner(*left)),
+                                                 guests_by_owner(left)),
                                      kGuestsRemain});
-    if (!left->empty()) on_progress("ending guests that do not leave: " + guests_by_owner(*left));
+    if (!left.empty()) on_progress("ending guests that do not leave: " + guests_by_owner(left));
     OMX_TRY(before_stop());
     // The next node gets what was set meanwhile too.
     if (std::exchange(is_draining_, false)) switches_ = command_node("status").value_or(switches_);
-    return end_drained_node(!left->empty());
+    return end_drained_node(!left.empty());
 }
 
 }  // namespace omx

@@ -127,9 +127,8 @@ void remove_node_unit(ServiceKind kind) {
 
 Status stop_node() {
     if (!node_is_running()) return {};
-    auto pid = daemon_pid(own_daemon_socket_name());
-    if (!pid) return std::unexpected(pid.error());
-    auto process = open_pidfd(*pid);
+    auto pid = OMX_VALUE(daemon_pid(own_daemon_socket_name()));
+    auto process = open_pidfd(pid);
     if (!send_signal(process.get(), SIGTERM)) return fail_errno("can't stop the node");
     await_exit(process.get());
     return {};

@@ -65,9 +65,8 @@ Result<std::optional<NodeRow>> await_gossip_from(const std::string& address) {
 
 Result<std::string> try_out_node(const std::string& address) {
     if (auto obstacle = tcp_obstacles({address}, 5s).front(); !obstacle.empty()) return fail(obstacle);
-    auto heard = await_gossip_from(address);
-    if (!heard) return std::unexpected(heard.error());
-    auto row = heard->value_or(NodeRow());
+    auto heard = OMX_VALUE(await_gossip_from(address));
+    auto row = heard.value_or(NodeRow());
     auto [has_run, output] =
         outcome_of({"/proc/self/exe", "run", "--trial", "--allow-richer-cpus", "--on", address, "true"});
     if (row.needs_consent && has_run)

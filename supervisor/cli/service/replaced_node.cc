@@ -34,11 +34,11 @@ Status ReplacedNode::restore_unit() const {
 
 Status ReplacedNode::restore() const {
     if (!program_ || command_.empty() || node_is_running()) return restore_unit();
-    auto program = reinstall(fmt::format("/proc/self/fd/{}", program_.get()), path_, kind_ == ServiceKind::system);
-    if (!program) return std::unexpected(program.error());
+    auto program =
+        OMX_VALUE(reinstall(fmt::format("/proc/self/fd/{}", program_.get()), path_, kind_ == ServiceKind::system));
     auto command = command_;
-    command.front() = *program;
-    auto runs = start_node_command(kind_, command, with_program(unit_, *program));
+    command.front() = program;
+    auto runs = start_node_command(kind_, command, with_program(unit_, program));
     // The fault may be systemd's, and a node that runs until the next boot is better than none.
     if (!runs && !unit_.empty()) {
         runs = start_node_command(kind_, command, "");

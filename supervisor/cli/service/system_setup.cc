@@ -41,9 +41,8 @@ Result<KeyStore> open_keys(ServiceKind kind, IfAbsent if_absent) {
     if (kind == ServiceKind::personal) return KeyStore::of_user();
     if (geteuid() != 0 && !is_system_service()) return fail("--system needs root");
     if (!system_account() && if_absent == IfAbsent::create) OMX_TRY(create_account());
-    auto account = address_system_service();
-    if (!account) return std::unexpected(account.error());
-    return KeyStore(kSystemKeyDirectory, *account);
+    auto account = OMX_VALUE(address_system_service());
+    return KeyStore(kSystemKeyDirectory, account);
 }
 
 Result<uid_t> address_system_service() {

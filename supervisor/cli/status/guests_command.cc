@@ -46,10 +46,9 @@ void print_guests(const std::vector<HostedGuest>& guests, const PsOptions& optio
 
 Status list_own_guests(const PsOptions& options) {
     if (options.where.system) OMX_TRY(address_system_service());
-    auto status = command_node("guests");
-    if (!status) return std::unexpected(status.error());
+    auto status = OMX_VALUE(command_node("guests"));
     std::vector<HostedGuest> guests;
-    for (const auto& row : status->rows) guests.push_back({status->name, row});
+    for (const auto& row : status.rows) guests.push_back({status.name, row});
     print_guests(guests, options);
     return {};
 }
@@ -65,13 +64,12 @@ bool read_guest_records(const std::string& node, const std::string& records, std
 
 // The guests of the nodes that answer are listed, even if others do not.
 Status list_members_guests(const PsOptions& options) {
-    auto outcomes = order_members(options.where, {std::string(AdminOrder::kGuests)});
-    if (!outcomes) return std::unexpected(outcomes.error());
+    auto outcomes = OMX_VALUE(order_members(options.where, {std::string(AdminOrder::kGuests)}));
     std::vector<HostedGuest> guests;
     size_t answers = 0;
-    for (const auto& [member, output] : *outcomes) answers += output && read_guest_records(member, *output, guests);
+    for (const auto& [member, output] : outcomes) answers += output && read_guest_records(member, *output, guests);
     if (answers > 0) print_guests(guests, options);
-    return answers == outcomes->size() ? Status() : fail("");
+    return answers == outcomes.size() ? Status() : fail("");
 }
 
 }  // namespace
@@ -79,9 +77,8 @@ Status list_members_guests(const PsOptions& options) {
 Status print_guest_records() {
     // So a record fits into one of the gate's lines.
     constexpr size_t kMostOwnerBytes = 128, kMostCommandBytes = 300;
-    auto status = command_node("guests");
-    if (!status) return std::unexpected(status.error());
-    for (auto& row : status->rows) {
+    auto status = OMX_VALUE(command_node("guests"));
+    for (auto& row : status.rows) {
         row.owner = row.owner.substr(0, kMostOwnerBytes);
         row.command = row.command.substr(0, kMostCommandBytes);
         fmt::print("{}\n", to_hex(row));

@@ -23,10 +23,9 @@ struct Answer {
 // The daemon knows only balanced processes. Of the others their supervisor knows enough.
 Result<Answer> find_out(HomePid pid) {
     if (!TaskStatus(pid).exists()) return fail(fmt::format("there is no process {}", pid.value));
-    auto standing = standing_in_job(pid);
-    if (!standing) return std::unexpected(standing.error());
-    const auto& placed = standing->placed;
-    Answer answer{.pid = pid.value, .program = placed.program, .balanced = standing->balanced, .standing = *standing};
+    auto standing = OMX_VALUE(standing_in_job(pid));
+    const auto& placed = standing.placed;
+    Answer answer{.pid = pid.value, .program = placed.program, .balanced = standing.balanced, .standing = standing};
     auto said = answer.balanced ? ask_daemon({WhyQuery{pid.value}}) : DaemonMessage{};
     if (auto* why = said ? std::get_if<Explanation>(&said->body) : nullptr; why && why->known) {
         answer.why = std::move(*why);

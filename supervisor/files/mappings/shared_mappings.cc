@@ -64,10 +64,9 @@ Status DeputyMappings::share_files(Process& p) {
         if (key && key->handle && !watch_copy(p, *key)) return fail("a file that it maps shared cannot be watched");
     }
     for (auto& c : d.capture.common) {
-        auto f = shared_.share(p.pid, std::move(c.file), file_server_.next_handle(), setup_.node_features);
-        if (!f) return std::unexpected(f.error());
-        d.shared.push_back(shared_.await(**f));
-        d.capture.image.files[c.index] = {.handle = (*f)->handle, .device = (*f)->device, .inode = (*f)->inode};
+        auto f = OMX_VALUE(shared_.share(p.pid, std::move(c.file), file_server_.next_handle(), setup_.node_features));
+        d.shared.push_back(shared_.await(*f));
+        d.capture.image.files[c.index] = {.handle = f->handle, .device = f->device, .inode = f->inode};
         watch_shared();
     }
     return {};

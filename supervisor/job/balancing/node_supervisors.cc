@@ -10,15 +10,14 @@
 namespace omx {
 
 Result<SupervisorId> NodeSupervisors::start(const NodeSpec& node, bool is_listed) {
-    auto member = group_.add_member();
-    if (!member) return std::unexpected(member.error());
+    auto member = OMX_VALUE(group_.add_member());
     MemberOrder order{.options = setup_,
                       .node = node,
                       .command_line = setup_.hello.command,
                       .daemon = setup_.daemon,
                       .command = setup_.command,
-                      .id = member->id,
-                      .leader = member->leader,
+                      .id = member.id,
+                      .leader = member.leader,
                       .is_listed = is_listed,
                       .logs_stays = setup_.logs_stays,
                       .is_wide = setup_.rules.steering.is_wide,
@@ -35,8 +34,8 @@ Result<SupervisorId> NodeSupervisors::start(const NodeSpec& node, bool is_listed
     OMX_TRY(
         spawn_self(kMemberArgument, to_bytes(order),
                    std::array{setup_.messages.get(), setup_.stats_file.get(), setup_.trace_file.get(), setup_.tie.get(),
-                              member->table.get(), member->door.get(), member->channel.get(), timeline}));
-    return member->id;
+                              member.table.get(), member.door.get(), member.channel.get(), timeline}));
+    return member.id;
 }
 
 std::vector<std::string> NodeSupervisors::start_listed() {

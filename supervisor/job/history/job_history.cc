@@ -51,9 +51,8 @@ Result<std::optional<JobRecord>> read_record(const std::filesystem::path& path) 
     std::string text(static_cast<size_t>(about.st_size), '\0');
     auto size = pread(file.get(), text.data(), text.size(), 0);
     if (size < 0) return fail_errno("cannot be read");
-    auto job = parse_job_record(std::string_view(text).substr(0, static_cast<size_t>(size)));
-    if (!job) return std::unexpected(job.error());
-    return std::move(*job);
+    auto job = OMX_VALUE(parse_job_record(std::string_view(text).substr(0, static_cast<size_t>(size))));
+    return std::move(job);
 }
 
 }  // namespace

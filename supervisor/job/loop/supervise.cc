@@ -288,13 +288,11 @@ Status make_supervisor(Start& start, SupervisorMemory memory) {
 }
 
 Status open_outputs(const RunOptions& o, Descriptors& d) {
-    auto stats = open_output(o.stats), trace = open_output(o.trace);
-    if (!stats) return std::unexpected(stats.error());
+    auto stats = OMX_VALUE(open_output(o.stats), trace = open_output(o.trace));
     if (!trace) return std::unexpected(trace.error());
-    auto timeline = open_output(o.timeline);
-    if (!timeline) return std::unexpected(timeline.error());
-    d.timeline = std::move(*timeline);
-    d.stats = std::move(*stats);
+    auto timeline = OMX_VALUE(open_output(o.timeline));
+    d.timeline = std::move(timeline);
+    d.stats = std::move(stats);
     d.trace = std::move(*trace);
     auto& given = o.balancing;
     for (auto [fd, copy] : {std::pair(given.messages, &d.messages), {given.stats, &d.stats}, {given.trace, &d.trace}, {given.tie, &d.tie},

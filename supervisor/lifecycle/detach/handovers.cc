@@ -65,17 +65,15 @@ Result<Handovers::Pending> Handovers::prepare(const std::vector<HomePid>& pids, 
     Pending pending{.pids = pids, .to = to, .purpose = purpose};
     for (auto pid : pids) {
         const auto* p = table_.process(pid);
-        auto lock = p && p->state.is_handing_over() ? fail(kChangesSupervisor) : lock_handover(pid);
-        if (!lock) return std::unexpected(lock.error());
-        pending.locks.push_back(std::move(*lock));
+        auto lock = OMX_VALUE(p && p->state.is_handing_over() ? fail(kChangesSupervisor) : lock_handover(pid));
+        pending.locks.push_back(std::move(lock));
     }
     return pending;
 }
 
 Status Handovers::give(const std::vector<HomePid>& pids, SupervisorId to, const Purpose& purpose, OnEnd on_end) {
-    auto pending = prepare(pids, to, purpose);
-    if (!pending) return std::unexpected(pending.error());
-    OMX_TRY(has_all_stopped(*pending));
+    auto pending = OMX_VALUE(prepare(pids, to, purpose));
+    OMX_TRY(has_all_stopped(pending));
     for (auto pid : pids) OMX_TRY(may_interrupt_calls(pid));
     for (auto pid : pids) {
         table_.process(pid)->state.begin_handover();
@@ -83,21 +81,20 @@ Status Handovers::give(const std::vector<HomePid>& pids, SupervisorId to, const 
         for (auto& [tid, t] : threads) t->asleep = asleep(tid);
         for (auto& [tid, t] : threads) interrupt(*t);
     }
-    pending->on_end = std::move(on_end);
-    pending->deadline = std::chrono::steady_clock::now() + kStopPatience;
-    pending_.push_back(std::move(*pending));
+    pending.on_end = std::move(on_end);
+    pending.deadline = std::chrono::steady_clock::now() + kStopPatience;
+    pending_.push_back(std::move(pending));
     patience_.ring_in(kStopPatience);
     return {};
 }
 
 Status Handovers::give_stopped(Process& p, SupervisorId to, const Purpose& purpose) {
     auto pid = p.pid;
-    auto pending = prepare({pid}, to, purpose);
-    if (!pending) return std::unexpected(pending.error());
-    OMX_TRY(find_sites(*pending));
-    pending->stops[HomeTid(pid.value)] = 0;
-    if (auto named = name_leader_as_tracer(*pending); !named) return named.error().code == ESRCH ? Status() : named;
-    commit(*pending);
+    auto pending = OMX_VALUE(prepare({pid}, to, purpose));
+    OMX_TRY(find_sites(pending));
+    pending.stops[HomeTid(pid.value)] = 0;
+    if (auto named = name_leader_as_tracer(pending); !named) return named.error().code == ESRCH ? Status() : named;
+    commit(pending);
     return {};
 }
 
@@ -167,9 +164,8 @@ void Handovers::resume_stopped(const Pending& pending) {
 
 Status Handovers::find_sites(Pending& pending) {
     for (auto pid : pending.pids) {
-        auto site = parking_site(*table_.process(pid));
-        if (!site) return std::unexpected(site.error());
-        pending.sites[pid] = *site;
+        auto site = OMX_VALUE(parking_site(*table_.process(pid)));
+        pending.sites[pid] = site;
     }
     return {};
 }

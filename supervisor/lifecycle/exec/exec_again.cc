@@ -124,23 +124,19 @@ Result<ExecArguments> arguments_again(const FreshMemory& m, size_t word, uint64_
 }  // namespace
 
 Status point_at_exec(HomeTid tid, const user_regs_struct& fresh) {
-    auto process = ProcDir::open(HomePid(tid.value));
-    if (!process) return std::unexpected(process.error());
-    auto auxv = process->read_text("auxv");
-    if (!auxv) return std::unexpected(auxv.error());
-    auto memory = process->open_file("mem", O_RDWR);
-    if (!memory) return std::unexpected(memory.error());
+    auto process = OMX_VALUE(ProcDir::open(HomePid(tid.value)));
+    auto auxv = OMX_VALUE(process.read_text("auxv"));
+    auto memory = OMX_VALUE(process.open_file("mem", O_RDWR));
     auto& abi = abi_of(fresh);
-    FreshMemory m(HomePid(tid.value), abi, std::move(*memory), std::move(*auxv));
+    FreshMemory m(HomePid(tid.value), abi, std::move(memory), std::move(auxv));
     auto instruction = m.call_instruction();
     if (!instruction) return fail("its vDSO has no system call instruction");
-    auto again = arguments_again(m, abi.word, fresh.rsp);
-    if (!again) return std::unexpected(again.error());
+    auto again = OMX_VALUE(arguments_again(m, abi.word, fresh.rsp));
     auto regs = fresh;
     regs.rip = *instruction;
     regs.rax = abi.execve;
     regs.orig_rax = ~uint64_t{0};
-    set_arguments(regs, again->path, again->argv, again->envp);
+    set_arguments(regs, again.path, again.argv, again.envp);
     return tracee::set_registers(tid, regs) ? Status{} : fail("it is gone");
 }
 

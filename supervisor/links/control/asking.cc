@@ -27,10 +27,9 @@ constexpr timespec kSilence{3, 0};         // after which a command says what it
 volatile sig_atomic_t interrupts = 0;
 
 Status take_report(const Frame& frame, HomePid pid, RemoteCpuTime& carried) {
-    auto used = decode<UsedFrame>(frame.body);
-    if (!used) return std::unexpected(used.error());
-    bool is_its_thread = access(fmt::format("/proc/{}/task/{}", pid.value, used->pid.value).c_str(), F_OK) == 0;
-    if (is_its_thread) carried.report(pid, HomeTid(used->pid.value), used->in_all);
+    auto used = OMX_VALUE(decode<UsedFrame>(frame.body));
+    bool is_its_thread = access(fmt::format("/proc/{}/task/{}", pid.value, used.pid.value).c_str(), F_OK) == 0;
+    if (is_its_thread) carried.report(pid, HomeTid(used.pid.value), used.in_all);
     return {};
 }
 

@@ -61,10 +61,9 @@ private:
 }  // namespace
 
 Result<SupervisorPeer> reach_supervisor(pid_t supervisor) {
-    auto connection = connect_to_supervisor(supervisor);
-    if (!connection) return std::unexpected(connection.error());
-    return SupervisorPeer{std::make_unique<Link>(plain_channel(std::move(connection->socket)), Loop::none()),
-                          connection->user};
+    auto connection = OMX_VALUE(connect_to_supervisor(supervisor));
+    return SupervisorPeer{std::make_unique<Link>(plain_channel(std::move(connection.socket)), Loop::none()),
+                          connection.user};
 }
 
 std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Deadline deadline, JobRequest request) {

@@ -19,13 +19,12 @@ constexpr std::string_view kPrefix = "omxsup/";
 
 // The listener's pid alone proves nothing: its socket can outlive it, until a supervisor gets the same pid.
 Result<ControlConnection> connect_by_name(const std::string& name, pid_t supervisor) {
-    auto socket = abstract_socket(name, connect);
-    if (!socket) return std::unexpected(socket.error());
-    const auto peer = OMX_VALUE(peer_credentials(socket->get()));
+    auto socket = OMX_VALUE(abstract_socket(name, connect));
+    const auto peer = OMX_VALUE(peer_credentials(socket.get()));
     auto users = users_of(HomePid(supervisor));
     if (peer.pid != supervisor || !users || peer.uid != users->effective)
         return fail(fmt::format("its socket name {} is taken by process {} of user {}", name, peer.pid, peer.uid));
-    return ControlConnection{std::move(*socket), peer.uid};
+    return ControlConnection{std::move(socket), peer.uid};
 }
 
 }  // namespace

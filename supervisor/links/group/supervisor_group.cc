@@ -48,9 +48,8 @@ SupervisorGroup::~SupervisorGroup() {
 }
 
 Status SupervisorGroup::found() {
-    auto table = SupervisorTable::create();
-    if (!table) return std::unexpected(table.error());
-    table_ = std::move(*table);
+    auto table = OMX_VALUE(SupervisorTable::create());
+    table_ = std::move(table);
     table_->raise_most_cpus(most_cpus_);
     // Yama lets the leader's descendants trace a process that has named the leader, so orphans must stay descendants.
     prctl(PR_SET_CHILD_SUBREAPER, 1);
@@ -71,10 +70,9 @@ Result<GroupSetup> SupervisorGroup::add_member() {
                      .channel = std::move(ends.second),
                      .leader = leader_};
     if (!setup.table) return fail_errno("there is no descriptor for another supervisor");
-    auto id = table_->reserve();
-    if (!id) return std::unexpected(id.error());
-    setup.id = *id;
-    open_channel(*id, std::move(ends.first), std::move(door.first));
+    auto id = OMX_VALUE(table_->reserve());
+    setup.id = id;
+    open_channel(id, std::move(ends.first), std::move(door.first));
     return setup;
 }
 

@@ -25,21 +25,19 @@ Result<UniqueFd> with_preface(Result<UniqueFd> socket, const NodeChannelOptions&
 }
 
 Opened open_plain(const std::string& address, const NodeChannelOptions& options) {
-    auto socket = with_preface(connect_to_node(address, options.timeout_ms), options);
-    if (!socket) return std::unexpected(socket.error());
-    return plain_channel(std::move(*socket), options.patience_s);
+    auto socket = OMX_VALUE(with_preface(connect_to_node(address, options.timeout_ms), options));
+    return plain_channel(std::move(socket), options.patience_s);
 }
 
 Opened open_as_member(const ClusterKeys& keys, const Address& address, const NodeChannelOptions& options) {
     const auto& own = present(keys.identity);
     auto revocations = own ? keys.revocations : std::unexpected(own.error());
     auto known = revocations ? keys.addresses : std::unexpected(revocations.error());
-    auto socket =
-        known ? with_preface(connect_to(address, options.timeout_ms), options) : std::unexpected(known.error());
-    if (!socket) return std::unexpected(socket.error());
-    auto name = address.text(), numbers = peer_address(socket->get()).value_or(name);
-    bool is_local = is_local_connection(socket->get());
-    auto link = open_secure_link(std::move(*socket), *own, *revocations, options.timeout_ms, options.patience_s);
+    auto socket = OMX_VALUE(known ? with_preface(connect_to(address, options.timeout_ms), options)
+                                  : std::unexpected(known.error()));
+    auto name = address.text(), numbers = peer_address(socket.get()).value_or(name);
+    bool is_local = is_local_connection(socket.get());
+    auto link = open_secure_link(std::move(socket), *own, *revocations, options.timeout_ms, options.patience_s);
     if (link) {
         for (const auto& text : {name, numbers}) remember_member_address(keys, text);
         return link;
@@ -54,11 +52,10 @@ Opened open_as_member(const ClusterKeys& keys, const Address& address, const Nod
 }
 
 Opened open_as_user(uid_t service, const Address& address, const NodeChannelOptions& options) {
-    auto socket = with_preface(connect_to(address, options.timeout_ms), options);
-    if (!socket) return std::unexpected(socket.error());
-    auto name = address.text(), numbers = peer_address(socket->get()).value_or(name);
-    bool is_local = is_local_connection(socket->get());
-    auto link = open_vouched_link(std::move(*socket), service, options.timeout_ms, options.patience_s);
+    auto socket = OMX_VALUE(with_preface(connect_to(address, options.timeout_ms), options));
+    auto name = address.text(), numbers = peer_address(socket.get()).value_or(name);
+    bool is_local = is_local_connection(socket.get());
+    auto link = open_vouched_link(std::move(socket), service, options.timeout_ms, options.patience_s);
     if (link) return link;
     auto why = fmt::format("node {} {}", name, link.error().what);
     if (link.error().code != kSpeaksNoTls) return fail(why);
@@ -75,12 +72,11 @@ Opened open_as_user(uid_t service, const Address& address, const NodeChannelOpti
 bool has_cluster_identity() { return KeyStore::of_user().is_member() || system_service_in_use(); }
 
 Opened open_node_channel(const std::string& text, const NodeChannelOptions& options) {
-    auto address = Address::parse(text);
-    if (!address) return std::unexpected(address.error());
-    if (address->is_unix) return open_plain(text, options);
-    if (auto keys = current_keys(); keys.identity) return open_as_member(keys, *address, options);
+    auto address = OMX_VALUE(Address::parse(text));
+    if (address.is_unix) return open_plain(text, options);
+    if (auto keys = current_keys(); keys.identity) return open_as_member(keys, address, options);
     auto service = system_service_in_use();
-    return service ? open_as_user(*service, *address, options) : open_plain(text, options);
+    return service ? open_as_user(*service, address, options) : open_plain(text, options);
 }
 
 bool is_exposed(const Link& link) { return link.fd() >= 0 && !link.key() && !is_local_connection(link.fd()); }

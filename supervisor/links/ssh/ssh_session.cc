@@ -65,10 +65,9 @@ bool has_terminal() { return UniqueFd(open("/dev/tty", O_RDWR | O_CLOEXEC)).vali
 // sshd drops new connections at random while many are logging in (MaxStartups). That happens before any prompt.
 Status SshSession::connect(std::string_view place, const SshOptions& options, const SshLogin& login) {
     constexpr std::chrono::milliseconds kFirstWait{100}, kLongestWait{3200};
-    auto command = ssh_command(place, options);
-    if (!command) return std::unexpected(command.error());
+    auto command = OMX_VALUE(ssh_command(place, options));
     for (auto wait = kFirstWait;; wait *= 2) {
-        OMX_TRY(start(*command));
+        OMX_TRY(start(command));
         auto began = std::chrono::steady_clock::now();
         auto in = log_in(login);
         if (in || wait > kLongestWait || !was_dropped(said_, std::chrono::steady_clock::now() - began)) return in;
@@ -97,11 +96,10 @@ Status SshSession::log_in(const SshLogin& login) {
     if (!own) return std::unexpected(own.error());
     OMX_TRY(send_line(fmt::format("{} {} {} {}", own->sha256, own->bytes, login.mode, login.id), login));
     for (bool has_sent = false;; has_sent = true) {
-        auto line = next_answer(login);
-        if (!line) return std::unexpected(line.error());
-        if (*line == kSshReady) break;
-        if (*line == kSshGone) return std::unexpected(Error{"its node has ended", kSshNodeGone});
-        if (*line != kSshSend || has_sent) return fail(fmt::format("unexpected answer '{}'", printable(*line)));
+        auto line = OMX_VALUE(next_answer(login));
+        if (line == kSshReady) break;
+        if (line == kSshGone) return std::unexpected(Error{"its node has ended", kSshNodeGone});
+        if (line != kSshSend || has_sent) return fail(fmt::format("unexpected answer '{}'", printable(line)));
         OMX_TRY(send_program(own->file.get(), own->bytes, login));
     }
     // Nobody reads them from now on, and ssh must not block on a full pipe.

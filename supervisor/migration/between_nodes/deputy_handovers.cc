@@ -57,8 +57,7 @@ void DeputyHandovers::resume(std::span<const ParkedThread> threads) {
 // The parcel goes before the detach. So whenever this supervisor dies, the deputy dies with it or can be taken.
 Status DeputyHandovers::give(HomePid pid, SupervisorId to, const std::function<RelayChannel*()>& channel,
                              RelayedState state, OnEnd on_end) {
-    auto lock = lock_handover(pid);
-    if (!lock) return std::unexpected(lock.error());
+    auto lock = OMX_VALUE(lock_handover(pid));
     std::vector<ParkedThread> threads;
     if (!stop(pid, threads, channel)) return resume(threads), fail("it has ended");
     auto& p = *table_.process(pid);
@@ -81,7 +80,7 @@ Status DeputyHandovers::give(HomePid pid, SupervisorId to, const std::function<R
     group_.note_transit(pid, to);
     auto answer = channel()->take_parcel_socket();
     loop_.watch_readable(answer.get(), [this] { tend(); });
-    transits_[pid] = {table_.withdraw(p), std::move(threads), std::move(*lock), std::move(answer), std::move(on_end)};
+    transits_[pid] = {table_.withdraw(p), std::move(threads), std::move(lock), std::move(answer), std::move(on_end)};
     return {};
 }
 

@@ -85,9 +85,8 @@ Status RelayTarget::on_source_frame(Arrival& arrival, const Frame& frame) {
         link_.send(frame.type, 0, frame.body, kInOrder);
         return {};
     }
-    auto parcel = Parcel::receive(arrival.channel->parcels());
-    if (!parcel) return std::unexpected(parcel.error());
-    auto files = parcel->take<std::vector<RelayedFile>>();
+    auto parcel = OMX_VALUE(Parcel::receive(arrival.channel->parcels()));
+    auto files = parcel.take<std::vector<RelayedFile>>();
     return frame.type == FrameType::expect ? pass_expect(arrival, frame.body, files)
                                            : pass_image(arrival, frame.body, files);
 }
@@ -104,37 +103,34 @@ Result<FileKey> RelayTarget::register_file(HomePid pid, const RelayedFile& relay
 }
 
 Status RelayTarget::pass_expect(Arrival& arrival, View body, const std::vector<RelayedFile>& files) {
-    auto expect = decode<ExpectFrame>(body);
-    if (!expect) return std::unexpected(expect.error());
+    auto expect = OMX_VALUE(decode<ExpectFrame>(body));
     const PidView ids(arrival.pid);
     OMX_TRY(ids.may_go_to(setup_.node_features));
-    expect->inner = ids.inner_pid();
-    expect->files.clear();
-    if (!setup_.node_features.has(Feature::families)) expect->family = {};
-    if (!expect->family && expect->rooms.size() > kMostRooms) expect->rooms.clear();
+    expect.inner = ids.inner_pid();
+    expect.files.clear();
+    if (!setup_.node_features.has(Feature::families)) expect.family = {};
+    if (!expect.family && expect.rooms.size() > kMostRooms) expect.rooms.clear();
     for (const auto& relayed : files)
-        if (auto key = relayed.file ? register_file(arrival.pid, relayed) : fail("")) expect->files.push_back(*key);
+        if (auto key = relayed.file ? register_file(arrival.pid, relayed) : fail("")) expect.files.push_back(*key);
     arrival.answers_due++;
-    link_.send(FrameType::expect, 0, *expect);
+    link_.send(FrameType::expect, 0, expect);
     return {};
 }
 
 Status RelayTarget::pass_image(Arrival& arrival, View body, const std::vector<RelayedFile>& files) {
     auto frame = decode<ArrivalFrame>(body);
-    auto image = frame ? Image::decode(frame->image) : std::unexpected(frame.error());
-    if (!image) return std::unexpected(image.error());
-    if (table_.threads().size() + image->threads.size() > setup_.limits.deputies ||
+    auto image = OMX_VALUE(frame ? Image::decode(frame->image) : std::unexpected(frame.error()));
+    if (table_.threads().size() + image.threads.size() > setup_.limits.deputies ||
         !can_spare_descriptor(WantedFor::process))
         return fail("its supervisor has too many processes");
     for (size_t i = 0; i < files.size(); i++) {
-        auto& key = image->files.at(i);
+        auto& key = image.files.at(i);
         if (key.device == 0) key.inode = file_server_.next_handle()++;  // Memory that it could share.
-        auto named = files[i].file ? register_file(arrival.pid, files[i]) : key;
-        if (!named) return std::unexpected(named.error());
-        key = *named;
+        auto named = OMX_VALUE(files[i].file ? register_file(arrival.pid, files[i]) : key);
+        key = named;
     }
-    OMX_TRY(PidView(arrival.pid).add_to(*image));
-    auto renamed = to_bytes(*image);
+    OMX_TRY(PidView(arrival.pid).add_to(image));
+    auto renamed = to_bytes(image);
     frame->image = renamed;
     link_.send(FrameType::arrival, 0, *frame, kInOrder);
     arrival.stage = Arrival::Stage::restoring;

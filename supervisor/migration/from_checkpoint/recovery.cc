@@ -258,10 +258,9 @@ Result<bool> Recovery::fill(Process& p, Rollback& rollback) {
     };
     if (!std::exchange(rollback.has_begun_to_fill, true)) OMX_TRY(copy_unmapped_files(homecoming, checkpoint));
     for (auto until = homecoming.bytes + kBytesPerTurn; checkpoint.has_pages;) {
-        auto run = present(protections_.find(p.pid)->pages).read(rollback.filled_to);
-        if (!run) return std::unexpected(run.error());
-        if (!*run) break;
-        const auto& [address, bytes] = present(*run);
+        auto run = OMX_VALUE(present(protections_.find(p.pid)->pages).read(rollback.filled_to));
+        if (!run) break;
+        const auto& [address, bytes] = present(run);
         OMX_TRY(write(address, bytes));
         rollback.filled_to = address + bytes.size();
         if (homecoming.bytes >= until) return false;

@@ -119,10 +119,9 @@ Result<bool> FirstCheckpoints::store(Protection& guest, HomePid pid, Storing& st
     body_.clear();
     bool is_done = false;
     for (size_t bytes = 0; bytes < kBytesPerTurn && !is_done;) {
-        auto next = storing.source.next(kRunBytes);
-        if (!next) return std::unexpected(next.error());
-        auto run = next->value_or(PageSource::Run());
-        is_done = !next->has_value();
+        auto next = OMX_VALUE(storing.source.next(kRunBytes));
+        auto run = next.value_or(PageSource::Run());
+        is_done = !next.has_value();
         bytes += std::max<size_t>(run.bytes.size(), kPage);
         if (run.bytes.empty()) continue;
         OMX_TRY(present(guest.pages).write(run.address, run.bytes, protections_.disk_budget_of(guest)));

@@ -113,16 +113,14 @@ Status OutgoingMigration::take_image(Process& p) {
     SharingRules rules{.may_be_copied = [this](int file) { return may_map_copy(file, setup_.node_features); },
                        .why_not_exclusive = [&](int file) { return mappings_.why_not_exclusive(p, file); },
                        .may_be_remote = may_be_remote};
-    auto capture = capture_at_home(p.pid, *d.company->others, registrar, rules, file_server_.lookups().found_for(p.pid));
-    if (!capture) return std::unexpected(capture.error());
-    OMX_TRY(leave_room_for_deputy(capture->image.regions));
-    d.capture = std::move(*capture);
+    auto capture = OMX_VALUE(capture_at_home(p.pid, *d.company->others, registrar, rules, file_server_.lookups().found_for(p.pid)));
+    OMX_TRY(leave_room_for_deputy(capture.image.regions));
+    d.capture = std::move(capture);
     d.all_own = d.capture.own;
     d.in_place = d.precopy.settle(d.capture.own, d.capture.watched, d.capture.image.regions);
     auto& image = d.capture.image;
-    auto timers = cpu_timers_of(p);
-    if (!timers) return std::unexpected(timers.error());
-    image.cpu_timers = std::move(*timers);
+    auto timers = OMX_VALUE(cpu_timers_of(p));
+    image.cpu_timers = std::move(timers);
     for (auto& memory : d.capture.memory) {
         auto [name, is_new] = d.company->memory.try_emplace(memory.id, file_server_.next_handle());
         if (is_new) file_server_.next_handle()++;
@@ -204,13 +202,11 @@ Status OutgoingMigration::set_out(Process& p) {
     if (status.mask("SigIgn") >> (SIGTRAP - 1) & 1) p.trap_action = SignalAction{.handler = 1};
     if (status.mask("SigCgt") >> (SIGTRAP - 1) & 1) {
         p.trap_action = SignalAction{};
-        auto asked = trap_action_by_call(lead, false);
-        if (!asked) return std::unexpected(asked.error());
-        if (!*asked) return {};                                    // killed meanwhile
+        auto asked = OMX_VALUE(trap_action_by_call(lead, false));
+        if (!asked) return {};                                    // killed meanwhile
     }
-    auto placed = injector_.place_blob(lead, d.capture.vdso, d.capture.image.threads.front().regs);
-    if (!placed) return std::unexpected(placed.error());
-    if (!*placed) return {};                                       // killed meanwhile
+    auto placed = OMX_VALUE(injector_.place_blob(lead, d.capture.vdso, d.capture.image.threads.front().regs));
+    if (!placed) return {};                                       // killed meanwhile
     d.capture.image.locks_future = locks_future(p.pid);
     d.state.advance(MigrationPhase::dumping);
     lead.call.prepare();

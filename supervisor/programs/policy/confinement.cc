@@ -52,15 +52,14 @@ bool may_have_confined_itself(HomePid pid, const Steering& steering) {
 
 Result<bool> confine(DeputyInjector& injector, HomePid pid, const Confinement& wanted) {
     HomeTid tid(pid.value);
-    auto handled = access_handled_for(wanted);
-    if (!handled) return std::unexpected(handled.error());
+    auto handled = OMX_VALUE(access_handled_for(wanted));
     user_regs_struct regs{};
     if (!tracee::registers(tid, regs)) return false;
     auto instruction = is_64_bit(regs) ? tracee::syscall_instruction_in(tid) : std::nullopt;
     if (!instruction || TaskStatus(pid).has_filter_of_its_own())
         return fail("it is a 32-bit program, or filters its calls");
     BorrowedThread calls(injector, tid, *instruction);
-    auto done = restrict_process(calls, pid, wanted, *handled);
+    auto done = restrict_process(calls, pid, wanted, handled);
     if (!done && !calls.is_gone()) return std::unexpected(done.error());
     return !calls.is_gone();
 }

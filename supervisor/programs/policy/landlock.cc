@@ -27,11 +27,10 @@ constexpr uint64_t kOfFiles =
 constexpr uint64_t kOfVersion2 = (2 * LANDLOCK_ACCESS_FS_REFER - 1) & ~LANDLOCK_ACCESS_FS_READ_DIR;
 
 Result<fs::path> resolved(const std::string& given) {
-    auto text = with_home(given);
-    if (!text) return std::unexpected(text.error());
+    auto text = OMX_VALUE(with_home(given));
     std::error_code error;
-    auto path = fs::weakly_canonical(*text, error);
-    if (error) path = fs::path(*text).lexically_normal();
+    auto path = fs::weakly_canonical(text, error);
+    if (error) path = fs::path(text).lexically_normal();
     return path.has_filename() ? path : path.parent_path();
 }
 
@@ -67,10 +66,9 @@ Status find_all_but(const Confinement& wanted, const TakeGranted& take) {
     if (wanted.paths.empty()) return find_granted("/", take);
     std::set<fs::path> denied, above;
     for (const auto& text : wanted.paths) {
-        auto path = resolved(text);
-        if (!path) return std::unexpected(path.error());
-        denied.insert(*path);
-        while (path->has_relative_path()) above.insert(*path = path->parent_path());
+        auto path = OMX_VALUE(resolved(text));
+        denied.insert(path);
+        while (path.has_relative_path()) above.insert(path = path.parent_path());
     }
     for (const auto& directory : above) {
         if (is_within(directory, denied)) continue;

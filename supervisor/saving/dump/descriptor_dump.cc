@@ -142,11 +142,10 @@ private:
     Result<uint32_t> anonymous_inode(const HeldFile& file) {
         if (auto other = file.link == kEventFdLink ? outside_.sharer_of(file.link, file.copy.get()) : std::nullopt)
             return fail(fmt::format("an eventfd that process {} outside the job has too", other->value));
-        auto object = read_anonymous_inode(file.copy.get(), file.link, file.info);
-        if (!object) return std::unexpected(object.error());
-        const auto* process = std::get_if<SavedPidFd>(&*object);
+        auto object = OMX_VALUE(read_anonymous_inode(file.copy.get(), file.link, file.info));
+        const auto* process = std::get_if<SavedPidFd>(&object);
         if (process && !is_member(process->pid)) return fail("a pidfd of a process outside the job");
-        return add(std::move(*object));
+        return add(std::move(object));
     }
 
     Result<uint32_t> plain_path(const HeldFile& file) {
@@ -209,37 +208,34 @@ private:
             (file.has_its_name() && file.facts.st_uid != geteuid()))
             return file.leads_out = "a pipe to a process outside the job", 0;
         if (auto known = objects_.find(file.id()); known != objects_.end()) return known->second;
-        auto saved = read_pipe(file.copy.get(), reader);
-        if (!saved) return std::unexpected(saved.error());
+        auto saved = OMX_VALUE(read_pipe(file.copy.get(), reader));
         auto has_packets = [this](uint32_t index) { return held_[index].saved.flags & O_DIRECT; };
-        if (!saved->content.bytes.empty() && std::ranges::any_of(by_inode_[file.id()], has_packets))
+        if (!saved.content.bytes.empty() && std::ranges::any_of(by_inode_[file.id()], has_packets))
             return fail_for_now("a pipe that holds packets");
-        saved->awaits_writer = awaits_writer;
-        if (file.has_its_name()) saved->path = RawText(file.link);
-        return objects_[file.id()] = add(std::move(*saved));
+        saved.awaits_writer = awaits_writer;
+        if (file.has_its_name()) saved.path = RawText(file.link);
+        return objects_[file.id()] = add(std::move(saved));
     }
 
     Result<uint32_t> socket(HeldFile& file) {
-        auto facts = inspect_socket(file.copy.get(), file.facts.st_ino);
-        if (!facts) return std::unexpected(facts.error());
-        if (facts->is_listening) {
-            auto listener = read_listener(file.copy.get(), *facts);
+        auto facts = OMX_VALUE(inspect_socket(file.copy.get(), file.facts.st_ino));
+        if (facts.is_listening) {
+            auto listener = read_listener(file.copy.get(), facts);
             return listener ? Result<uint32_t>(add(std::move(*listener))) : std::unexpected(listener.error());
         }
-        if (!facts->is_connected) return fail_for_now("a socket that is not connected");
-        if (leads_to_name_service(*facts)) {
-            facts->peer = 0;
-            facts->shutdown = 3;
+        if (!facts.is_connected) return fail_for_now("a socket that is not connected");
+        if (leads_to_name_service(facts)) {
+            facts.peer = 0;
+            facts.shutdown = 3;
         }
-        FileId peer{file.facts.st_dev, facts->peer};
-        if (facts->peer ? !by_inode_.contains(peer)
-                        : (!facts->shutdown && facts->type != SOCK_DGRAM) || is_output_of_root(file))
+        FileId peer{file.facts.st_dev, facts.peer};
+        if (facts.peer ? !by_inode_.contains(peer)
+                       : (!facts.shutdown && facts.type != SOCK_DGRAM) || is_output_of_root(file))
             return file.leads_out = "a connection to a process outside the job", 0;
-        auto end = read_socket_end(file.copy.get(), *facts);
-        if (!end) return std::unexpected(end.error());
+        auto end = OMX_VALUE(read_socket_end(file.copy.get(), facts));
         file.saved.is_second_end = objects_.contains(peer);
-        if (!file.saved.is_second_end) return objects_[file.id()] = add(SavedSocketPair{facts->type, std::move(*end)});
-        std::get<SavedSocketPair>(job_.objects[objects_[peer]]).second = std::move(*end);
+        if (!file.saved.is_second_end) return objects_[file.id()] = add(SavedSocketPair{facts.type, std::move(end)});
+        std::get<SavedSocketPair>(job_.objects[objects_[peer]]).second = std::move(end);
         return objects_[peer];
     }
 

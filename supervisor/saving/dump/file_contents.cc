@@ -144,18 +144,16 @@ uint32_t FileContents::add_shared_memory(HomeTid tid, const MapsEntry& mapping, 
 }
 
 Status FileContents::write_data_file(SavedDataFile& data, Source& source, SaveWriter& writer, TransferMeter& meter) {
-    auto stamp = change_stamp_of(source.file.get());
-    if (!stamp) return std::unexpected(stamp.error());
-    data.stamp = *stamp;
+    auto stamp = OMX_VALUE(change_stamp_of(source.file.get()));
+    data.stamp = stamp;
     // A store through a mapping need not change any time stamp.
     data.stamp.is_distinct &= !data.is_output;
     auto before = earlier_.find(data.path.text());
-    auto digest = before != earlier_.end() && before->second->stamp.proves_unchanged(*stamp) && !data.is_output
-                      ? before->second->digest
-                      : checksum_of_file(source.file.get(), stamp->bytes, meter);
-    if (!digest) return std::unexpected(digest.error());
-    data.digest = *digest;
-    data.has_copy = stamp->bytes <= kSmallFileBytes && lies_below(data.path.text(), {"/tmp/", "/dev/shm/", "/run/"});
+    auto digest = OMX_VALUE(before != earlier_.end() && before->second->stamp.proves_unchanged(stamp) && !data.is_output
+                                ? before->second->digest
+                                : checksum_of_file(source.file.get(), stamp.bytes, meter));
+    data.digest = digest;
+    data.has_copy = stamp.bytes <= kSmallFileBytes && lies_below(data.path.text(), {"/tmp/", "/dev/shm/", "/run/"});
     data.has_copy |= data.is_output && is_shared_memory_file(data.path.text());
     if (auto path = data.path.text();
         path.starts_with("/dev/shm/") && !(data.has_copy && is_shared_memory_file(path))) {
@@ -164,7 +162,7 @@ Status FileContents::write_data_file(SavedDataFile& data, Source& source, SaveWr
                         printable(path));
     }
     if (!data.has_copy) return {};
-    return store_file(source.file.get(), {{0, stamp->bytes}}, stamp->bytes, data.copy, writer, meter);
+    return store_file(source.file.get(), {{0, stamp.bytes}}, stamp.bytes, data.copy, writer, meter);
 }
 
 Status FileContents::write(SaveWriter& writer, TransferMeter& meter) {

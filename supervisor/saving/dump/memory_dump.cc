@@ -91,9 +91,8 @@ Status MemoryDump::add(MapsEntry mapping, Region region, HomeTid tid, bool is_co
     if (place && fstat(place.get(), &facts) == 0 && !S_ISREG(facts.st_mode)) return fail("belongs to a device");
     UniqueFd file(place ? open(fmt::format("/proc/self/fd/{}", place.get()).c_str(), O_RDONLY | O_CLOEXEC) : -1);
     if (file && is_mapped_there(file.get(), mapping)) {
-        auto object = files.add_mapped_file(file.get(), mapping, is_code);
-        if (!object) return std::unexpected(object.error());
-        return add_region(region, mapping.shared ? RegionKind::shared_file : RegionKind::file, *object), Status();
+        auto object = OMX_VALUE(files.add_mapped_file(file.get(), mapping, is_code));
+        return add_region(region, mapping.shared ? RegionKind::shared_file : RegionKind::file, object), Status();
     }
     // An update has replaced a library, for example. All that is mapped of it counts as memory.
     if (!mapping.shared || (mapping.traits & trait::never_written && mapping.path.starts_with("/usr/")))
@@ -111,16 +110,15 @@ Result<MemoryDump> MemoryDump::plan(SavedProcess& process, const Ranges& holes, 
     auto image = Image::decode(process.image);
     if (!image || image->regions.size() != 1) return fail("its supervisor has sent a bad image");
     auto directory = ProcDir::open(HomePid(tid.value));
-    auto maps = directory ? read_smaps(*directory) : std::unexpected(directory.error());
-    if (!maps) return std::unexpected(maps.error());
+    auto maps = OMX_VALUE(directory ? read_smaps(*directory) : std::unexpected(directory.error()));
     MemoryDump dump;
     dump.memory_.image = std::move(*image), dump.holes_ = holes;
     const auto ours = dump.memory_.image.regions.front();
     Vdsos vdsos{.ours = {ours.start, ours.end}};
     std::set<FileId> code;
-    for (const auto& mapping : *maps)
+    for (const auto& mapping : maps)
         if (mapping.prot & PROT_EXEC) code.insert(mapping.id());
-    for (const auto& mapping : *maps) {
+    for (const auto& mapping : maps) {
         if (mapping.is_vdso()) vdsos.machines = {mapping.start, mapping.end};
         // A process that has never been away has pointers into this kernel's vDSO, so a copy leads to ours.
         if (mapping.is_vdso() && mapping.start == ours.end) {

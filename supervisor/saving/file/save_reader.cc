@@ -38,20 +38,17 @@ Result<SaveReader> SaveReader::open(const std::string& path) {
 }
 
 Result<SaveReader> SaveReader::read(UniqueFd file) {
-    auto stamp = change_stamp_of(file.get());
-    if (!stamp) return std::unexpected(stamp.error());
-    Bytes bytes(std::min(stamp->bytes, kPage));
+    auto stamp = OMX_VALUE(change_stamp_of(file.get()));
+    Bytes bytes(std::min(stamp.bytes, kPage));
     OMX_TRY(read_fully(file.get(), bytes, 0));
-    auto header = SaveHeader::decode(bytes, stamp->bytes);
-    if (!header) return std::unexpected(header.error());
-    bytes.resize(whole_pages(header->manifest_bytes));
-    OMX_TRY(read_fully(file.get(), bytes, header->manifest_at));
-    if (checksum_of(bytes) != header->manifest_checksum)
-        return fail("it is damaged: its manifest has a wrong checksum");
-    auto job = SavedJob::decode(View(bytes).first(header->manifest_bytes), header->version);
+    auto header = OMX_VALUE(SaveHeader::decode(bytes, stamp.bytes));
+    bytes.resize(whole_pages(header.manifest_bytes));
+    OMX_TRY(read_fully(file.get(), bytes, header.manifest_at));
+    if (checksum_of(bytes) != header.manifest_checksum) return fail("it is damaged: its manifest has a wrong checksum");
+    auto job = SavedJob::decode(View(bytes).first(header.manifest_bytes), header.version);
     if (!job) return fail("it is damaged: " + job.error().what);
-    if (job->digests.size() > header->file_bytes / kPage) return fail("it is damaged: it lacks pages");
-    return SaveReader(std::move(file), *header, std::move(*job));
+    if (job->digests.size() > header.file_bytes / kPage) return fail("it is damaged: it lacks pages");
+    return SaveReader(std::move(file), header, std::move(*job));
 }
 
 void SaveReader::mark(JobFate fate) const {

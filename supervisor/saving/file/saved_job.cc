@@ -45,13 +45,12 @@ Status check_process(const SavedProcess& process, const SavedJob& job, std::set<
     auto is_id = [](pid_t id) { return id >= 0 && id <= kMostPid; };
     if (!is_id(process.parent) || !is_id(process.group) || !is_id(process.session)) return fail("bad id");
     if (process.is_zombie) return is_new(process.pid) ? Status() : fail("bad id");
-    auto image = Image::decode(process.image);
-    if (!image) return std::unexpected(image.error());
-    if (image->threads.size() != process.threads.size() || image->threads.front().tid.value != process.pid ||
-        image->pid.value != process.pid ||
-        !std::ranges::all_of(image->threads, [&](auto& each) { return is_new(each.tid.value); }))
+    auto image = OMX_VALUE(Image::decode(process.image));
+    if (image.threads.size() != process.threads.size() || image.threads.front().tid.value != process.pid ||
+        image.pid.value != process.pid ||
+        !std::ranges::all_of(image.threads, [&](auto& each) { return is_new(each.tid.value); }))
         return fail("bad threads");
-    for (const auto& file : image->files)
+    for (const auto& file : image.files)
         if (file.handle >= job.objects.size()) return fail("bad mapped file");
     int32_t last = -1;
     for (const auto& descriptor : process.descriptors)

@@ -145,11 +145,10 @@ Status JobFreezer::dump(HomePid pid) {
             return fail("it is non-dumpable, and cannot be opened while it computes");
         opened_.insert(pid);
     }
-    auto saved = dump_process(*p, injector_, stops_, terms_);
-    if (!saved) return std::unexpected(saved.error());
-    saved->process.queue_standing = std::to_underlying(hooks_.queue_standing_of(pid));
-    saved->process.is_dumpable = !opened_.contains(pid);
-    control_.send(client_, FrameType::library, FreezeReport{.dumps = {std::move(*saved)}});
+    auto saved = OMX_VALUE(dump_process(*p, injector_, stops_, terms_));
+    saved.process.queue_standing = std::to_underlying(hooks_.queue_standing_of(pid));
+    saved.process.is_dumpable = !opened_.contains(pid);
+    control_.send(client_, FrameType::library, FreezeReport{.dumps = {std::move(saved)}});
     return {};
 }
 

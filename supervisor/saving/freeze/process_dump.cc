@@ -38,9 +38,8 @@ CpuTimeUsed plus_usage(CpuTimeUsed used, const rusage& own, const rusage& childr
 // Its only region is the place of our vDSO, in which half-done writes go on.
 Result<Image> read_threads(DeputyProcess& p, const Vdsos& vdsos, const ThreadStops& stops) {
     Image image{.pid = p.pid};
-    auto directory = ProcDir::open(p.pid);
-    if (!directory) return std::unexpected(directory.error());
-    OMX_TRY(capture_facts(*directory, image));
+    auto directory = OMX_VALUE(ProcDir::open(p.pid));
+    OMX_TRY(capture_facts(directory, image));
     uint64_t ours = vdsos.ours.start ? vdsos.ours.start : vdsos.machines.start - our_vdso_bytes();
     image.regions.push_back({ours, ours + our_vdso_bytes(), PROT_READ | PROT_EXEC, RegionKind::vdso});
     UnfinishedWrites writes;
@@ -199,30 +198,28 @@ Result<ProcessDump> dump_process(DeputyProcess& p, DeputyInjector& injector, Thr
     auto vdsos = vdsos_of(lead);
     auto instruction = tracee::syscall_instruction_in(lead);
     if (!instruction) return fail("it has unmapped or disabled its vDSO, as valgrind does");
-    auto timers = list_timers(p);
-    if (!timers) return std::unexpected(timers.error());
-    auto image = read_threads(p, vdsos, stops);
-    if (!image) return std::unexpected(image.error());
+    auto timers = OMX_VALUE(list_timers(p));
+    auto image = OMX_VALUE(read_threads(p, vdsos, stops));
     auto remote_cpu = p.remote_cpu;
     remote_cpu.commit();
-    SavedProcess saved{.home_pid = p.pid.value, .timers = std::move(*timers)};
+    SavedProcess saved{.home_pid = p.pid.value, .timers = std::move(timers)};
     saved.cpu = remote_cpu.total().value_or(CpuTimeUsed());
     const auto& children = p.usage.children(is_reaped);
     saved.cpu.childrens_user_us += children.user_us, saved.cpu.childrens_system_us += children.system_us;
     saved.is_stopped = WSTOPSIG(stops.at(lead)) != SIGTRAP;
-    for (const auto& thread : image->threads) saved.threads.push_back({.cpu = remote_cpu.of_thread(thread.tid)});
+    for (const auto& thread : image.threads) saved.threads.push_back({.cpu = remote_cpu.of_thread(thread.tid)});
     auto ids = p.ids;
     Ranges holes;
-    OMX_TRY(ask_threads(injector, *instruction, stops, *image, saved, holes));
+    OMX_TRY(ask_threads(injector, *instruction, stops, image, saved, holes));
     // Under Yama only a process's ancestors could read it. In a restored job the saver owns the user namespace.
     if (ptrace_scope() != 0 && !ids.is_nested())
         injector.call_in_place(lead, *instruction, SYS_prctl, {PR_SET_PTRACER, static_cast<uint64_t>(terms.saver)},
                                stops[lead]);
     auto as_it_sees = [&](HomeTid& tid) { tid = HomeTid(tid.value ? static_cast<pid_t>(ids.id_of(tid)) : 0); };
-    for (auto& thread : image->threads) as_it_sees(thread.tid);
-    for (auto& signal : image->pending) as_it_sees(signal.tid);
-    image->pid = HomePid(saved.pid = image->threads.front().tid.value);
-    saved.image = to_bytes(*image);
+    for (auto& thread : image.threads) as_it_sees(thread.tid);
+    for (auto& signal : image.pending) as_it_sees(signal.tid);
+    image.pid = HomePid(saved.pid = image.threads.front().tid.value);
+    saved.image = to_bytes(image);
     if (saved.image.size() > kMaxFrameBytes / 2) return fail("it has too many threads");
     return ProcessDump{std::move(saved), std::move(holes)};
 }

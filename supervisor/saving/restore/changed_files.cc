@@ -18,15 +18,13 @@ Result<uint64_t> growth_of(const SavedDataFile& data, TransferMeter& meter) {
     UniqueFd file(open(data.path.text().c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY));
     if (!file) return std::unexpected(Error{errno == ENOENT ? "it is missing" : std::strerror(errno), errno});
     keep_access_time(file.get());
-    auto now = change_stamp_of(file.get());
-    if (!now) return std::unexpected(now.error());
-    if (data.stamp.proves_unchanged(*now)) return 0;
-    if (now->bytes < data.stamp.bytes)
-        return fail(fmt::format("it has shrunk from {} to {} bytes", data.stamp.bytes, now->bytes));
-    auto digest = checksum_of_file(file.get(), data.stamp.bytes, meter);
-    if (!digest) return std::unexpected(digest.error());
-    if (*digest != data.digest) return fail("its content has changed");
-    return now->bytes - data.stamp.bytes;
+    auto now = OMX_VALUE(change_stamp_of(file.get()));
+    if (data.stamp.proves_unchanged(now)) return 0;
+    if (now.bytes < data.stamp.bytes)
+        return fail(fmt::format("it has shrunk from {} to {} bytes", data.stamp.bytes, now.bytes));
+    auto digest = OMX_VALUE(checksum_of_file(file.get(), data.stamp.bytes, meter));
+    if (digest != data.digest) return fail("its content has changed");
+    return now.bytes - data.stamp.bytes;
 }
 
 Status check_path(const SavedPath& saved, const FileTerms& terms) {

@@ -84,21 +84,19 @@ Result<int> ReopenedFiles::shared_inode(uint32_t index) {
     const auto* unnamed = std::get_if<SavedUnnamedFile>(&object);
     const auto* library = std::get_if<SavedLibrary>(&object);
     const auto* pipe = std::get_if<SavedPipe>(&object);
-    auto made = unnamed   ? make_unnamed(*unnamed)
-                : library ? make_library(*library)
-                : pipe    ? remake(*pipe)
-                          : fail("it is damaged");
-    if (!made) return std::unexpected(made.error());
-    return (known = std::move(*made)).get();
+    auto made = OMX_VALUE(unnamed   ? make_unnamed(*unnamed)
+                          : library ? make_library(*library)
+                          : pipe    ? remake(*pipe)
+                                    : fail("it is damaged"));
+    return (known = std::move(made)).get();
 }
 
 Result<int> ReopenedFiles::for_mapping(uint32_t object, bool is_written) {
     const auto* data = std::get_if<SavedDataFile>(&reader_.job().objects[object]);
     if (!data) return shared_inode(object);
     auto& known = objects_[{object, is_written}];
-    auto file = known ? std::move(known) : open_by_name(data->path, is_written ? O_RDWR : O_RDONLY);
-    if (!file) return std::unexpected(file.error());
-    return (known = std::move(*file)).get();
+    auto file = OMX_VALUE(known ? std::move(known) : open_by_name(data->path, is_written ? O_RDWR : O_RDONLY));
+    return (known = std::move(file)).get();
 }
 
 Result<UniqueFd> ReopenedFiles::open_object(const SavedOpenFile& file) {
@@ -111,18 +109,15 @@ Result<UniqueFd> ReopenedFiles::open_object(const SavedOpenFile& file) {
             return stream_of_restore(object, file.flags);
         } else if constexpr (std::is_same_v<Object, SavedSocketPair>) {
             if (!objects_.contains({file.object, false})) {
-                auto pair = remake(object);
-                if (!pair) return std::unexpected(pair.error());
-                for (bool is_second : {false, true})
-                    objects_[{file.object, is_second}] = std::move(pair->at(is_second));
+                auto pair = OMX_VALUE(remake(object));
+                for (bool is_second : {false, true}) objects_[{file.object, is_second}] = std::move(pair.at(is_second));
             }
             return std::move(objects_[{file.object, file.is_second_end}]);
         } else if constexpr (!std::is_same_v<Object, SavedPipe> && requires { remake(object); }) {
             return remake(object);
         } else {
-            auto inode = shared_inode(file.object);
-            if (!inode) return std::unexpected(inode.error());
-            return reopen_descriptor(*inode, O_NONBLOCK | (file.flags & (O_ACCMODE | O_SYNC | O_DSYNC)));
+            auto inode = OMX_VALUE(shared_inode(file.object));
+            return reopen_descriptor(inode, O_NONBLOCK | (file.flags & (O_ACCMODE | O_SYNC | O_DSYNC)));
         }
     };
     return std::visit(open_one, reader_.job().objects[file.object]);
@@ -131,9 +126,8 @@ Result<UniqueFd> ReopenedFiles::open_object(const SavedOpenFile& file) {
 Result<int> ReopenedFiles::open_file(uint32_t index) {
     if (files_.contains(index)) return files_[index].get();
     const auto& saved = reader_.job().files[index];
-    auto file = open_object(saved);
-    if (!file) return std::unexpected(file.error());
-    int fd = file->get();
+    auto file = OMX_VALUE(open_object(saved));
+    int fd = file.get();
     if (fd < 0) return fail_errno("a descriptor cannot be opened");
     if (!std::holds_alternative<SavedStream>(reader_.job().objects[saved.object]))
         fcntl(fd, F_SETFL, saved.flags);
@@ -147,7 +141,7 @@ Result<int> ReopenedFiles::open_file(uint32_t index) {
                                                  : fcntl(fd, F_OFD_SETLK, &record)) < 0)
             return fail(fmt::format("another process has a lock on {}", printable(link_of_descriptor(fd))));
     }
-    return (files_[index] = std::move(*file)).get();
+    return (files_[index] = std::move(file)).get();
 }
 
 Status ReopenedFiles::seal() {

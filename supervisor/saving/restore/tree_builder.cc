@@ -21,9 +21,8 @@ public:
     }
 
     Result<ParkedJob> build(const TreePlan& plan, const CapabilitySets& capabilities) {
-        auto seed = BlankProcess::of_stub(HomePid(plan.seed));
-        if (!seed) return std::unexpected(seed.error());
-        made_.emplace(plan.seed, std::move(*seed));
+        auto seed = OMX_VALUE(BlankProcess::of_stub(HomePid(plan.seed)));
+        made_.emplace(plan.seed, std::move(seed));
         to_end_.emplace_back(plan.seed, 0);
         meter_.begin("its memory is read", reader_.page_bytes());
         for (const auto& step : plan.steps) OMX_TRY(naming(step.id, take(step)));
@@ -63,9 +62,8 @@ private:
             return actor.calls.require("joining a process group", SYS_setpgid, 0, step.id), actor.calls.status();
         const auto* saved = saved_.contains(step.id) ? saved_[step.id] : nullptr;
         uint64_t exit_signal = saved ? static_cast<uint64_t>(saved->exit_signal) & CSIGNAL : 0;
-        auto child = actor.clone(step.id, step.kind == fork_sibling ? CLONE_PARENT : exit_signal);
-        if (!child) return std::unexpected(child.error());
-        auto& process = made_.insert_or_assign(step.id, std::move(*child)).first->second;
+        auto child = OMX_VALUE(actor.clone(step.id, step.kind == fork_sibling ? CLONE_PARENT : exit_signal));
+        auto& process = made_.insert_or_assign(step.id, std::move(child)).first->second;
         if (!saved || saved->is_zombie)
             return to_end_.emplace_back(step.id, step.kind == fork ? step.actor : 0), Status();
         auto& image = images_[step.id] = Image::decode(saved->image).value_or(Image());
