@@ -10,21 +10,6 @@
 
 namespace omx {
 
-class DescriptorCalls;
-class Families;
-class GuestInjector;
-class GuestMappings;
-class GuestStops;
-class HomeSession;
-class MigrationSource;
-class OneWayCalls;
-class Restorer;
-class SignalDelivery;
-class SignalMasks;
-class SyscallForwarder;
-class Timekeeper;
-struct WorkerSetup;
-
 struct Clone {
     HomeTid caller;
     uint64_t call = 0;   // The id of the forwarded call.
@@ -44,31 +29,31 @@ struct Clone {
     int attempts = 0, disturbed = 0;
 };
 
-class CloneQueue {
+struct CloneQueueDeps {
+    const WorkerSetup& setup_;
+    Link& link_;
+    Guests& guests_;
+    Families& families_;
+    GuestInjector& injector_;
+    HomeSession& session_;
+    OneWayCalls& one_way_;
+    Timekeeper& timekeeper_;
+    DescriptorCalls& descriptors_;
+    GuestMappings& mappings_;
+    SyscallForwarder& forwarder_;
+    SignalMasks& masks_;
+    SignalDelivery& signals_;
+    Restorer& restorer_;
+    GuestStops& stops_;
+    MigrationSource& source_;
+};
+
+class CloneQueue : CloneQueueDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    CloneQueue(const WorkerSetup& setup, Link& link, Guests& guests, Families& families, GuestInjector& injector,
-               HomeSession& session, OneWayCalls& one_way, Timekeeper& timekeeper, DescriptorCalls& descriptors,
-               GuestMappings& mappings, SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals,
-               Restorer& restorer, GuestStops& stops, MigrationSource& source)
-        : setup_(setup),
-          link_(link),
-          guests_(guests),
-          families_(families),
-          injector_(injector),
-          session_(session),
-          one_way_(one_way),
-          timekeeper_(timekeeper),
-          descriptors_(descriptors),
-          mappings_(mappings),
-          forwarder_(forwarder),
-          masks_(masks),
-          signals_(signals),
-          restorer_(restorer),
-          stops_(stops),
-          source_(source) {}
+    explicit CloneQueue(const CloneQueueDeps& deps) : CloneQueueDeps(deps) {}
 
     void request_clone(Thread&);
     void on_clone_reply(Thread&, const Reply&);
@@ -96,23 +81,6 @@ private:
     void give_up_clone(Thread& caller, int64_t result);
     void undo_lost_clone(HomeTid caller, View reply);
     void clone_over();
-
-    const WorkerSetup& setup_;
-    Link& link_;
-    Guests& guests_;
-    Families& families_;
-    GuestInjector& injector_;
-    HomeSession& session_;
-    OneWayCalls& one_way_;
-    Timekeeper& timekeeper_;
-    DescriptorCalls& descriptors_;
-    GuestMappings& mappings_;
-    SyscallForwarder& forwarder_;
-    SignalMasks& masks_;
-    SignalDelivery& signals_;
-    Restorer& restorer_;
-    GuestStops& stops_;
-    MigrationSource& source_;
 
     std::deque<Clone> clones_waiting_;
     std::optional<Clone> clone_;

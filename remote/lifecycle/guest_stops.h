@@ -6,52 +6,7 @@
 
 namespace omx {
 
-class GuestRegistry;
-class RemoteAccesses;
-class CloneQueue;
-class GuestInjector;
-class Journals;
-class MigrationSource;
-class Restorer;
-class SignalDelivery;
-class SignalMasks;
-class SyscallForwarder;
-class Timekeeper;
-
-class GuestStops {
-public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
-    GuestStops(Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry, GuestInjector& injector,
-               Timekeeper& timekeeper, RemoteAccesses& remote_accesses, Journals& journals, SyscallForwarder& forwarder,
-               SignalMasks& masks, SignalDelivery& signals, CloneQueue& clones, Restorer& restorer,
-               MigrationSource& source)
-        : loop_(loop),
-          link_(link),
-          guests_(guests),
-          registry_(registry),
-          injector_(injector),
-          timekeeper_(timekeeper),
-          remote_accesses_(remote_accesses),
-          journals_(journals),
-          forwarder_(forwarder),
-          masks_(masks),
-          signals_(signals),
-          clones_(clones),
-          restorer_(restorer),
-          source_(source) {}
-
-    void take_stops();
-    void on_wait(HomeTid, int status, const rusage&);
-    void held_reply(Thread&, const GuestCall&, const Reply&);
-
-private:
-    void on_stop(Thread&, int status);
-    void on_trace_stop(Thread&);
-    void on_thread_end(Thread&);
-    void on_process_end(Process&, int status, const rusage&);
-
+struct GuestStopsDeps {
     Loop& loop_;
     Link& link_;
     Guests& guests_;
@@ -66,6 +21,25 @@ private:
     CloneQueue& clones_;
     Restorer& restorer_;
     MigrationSource& source_;
+};
+
+class GuestStops : GuestStopsDeps {
+public:
+    using Thread = GuestThread;
+    using Process = GuestProcess;
+
+    explicit GuestStops(const GuestStopsDeps& deps) : GuestStopsDeps(deps) {}
+
+    void take_stops();
+    void on_wait(HomeTid, int status, const rusage&);
+    void held_reply(Thread&, const GuestCall&, const Reply&);
+
+private:
+    void on_stop(Thread&, int status);
+    void on_trace_stop(Thread&);
+    void on_thread_end(Thread&);
+    void on_process_end(Process&, int status, const rusage&);
+
     SplitRemaps split_remaps_;
 };
 

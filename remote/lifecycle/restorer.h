@@ -13,56 +13,38 @@
 
 namespace omx {
 
-class CloneQueue;
-class Families;
-class FastPath;
-class GuestInjector;
-class GuestMappings;
-class GuestRegistry;
-class HomeSession;
-class MetadataCache;
-class MigrationDestination;
-class MigrationSource;
-class OneWayCalls;
-class ProgramStates;
-class SignalMasks;
-class SyscallForwarder;
-class Timekeeper;
+struct RestorerDeps {
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    Families& families_;
+    const GuestRegistry& registry_;
+    GuestClocks& clocks_;
+    Contents& contents_;
+    LazyFiles& lazy_files_;
+    SharedCopies& shared_copies_;
+    GuestInjector& injector_;
+    HomeSession& session_;
+    OneWayCalls& one_way_;
+    Timekeeper& timekeeper_;
+    MetadataCache& metadata_;
+    ProgramStates& programs_;
+    GuestMappings& mappings_;
+    FastPath& fast_path_;
+    SyscallForwarder& forwarder_;
+    SignalMasks& masks_;
+    CloneQueue& clones_;
+    MigrationSource& source_;
+    MigrationDestination& destination_;
+};
 
-class Restorer {
+class Restorer : RestorerDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    Restorer(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families,
-             const GuestRegistry& registry, GuestClocks& clocks, Contents& contents, LazyFiles& lazy_files,
-             SharedCopies& shared_copies, GuestInjector& injector, HomeSession& session, OneWayCalls& one_way,
-             Timekeeper& timekeeper, MetadataCache& metadata, ProgramStates& programs, GuestMappings& mappings,
-             FastPath& fast_path, SyscallForwarder& forwarder, SignalMasks& masks, CloneQueue& clones,
-             MigrationSource& source, MigrationDestination& destination)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          guests_(guests),
-          families_(families),
-          registry_(registry),
-          clocks_(clocks),
-          contents_(contents),
-          lazy_files_(lazy_files),
-          shared_copies_(shared_copies),
-          injector_(injector),
-          session_(session),
-          one_way_(one_way),
-          timekeeper_(timekeeper),
-          metadata_(metadata),
-          programs_(programs),
-          mappings_(mappings),
-          fast_path_(fast_path),
-          forwarder_(forwarder),
-          masks_(masks),
-          clones_(clones),
-          source_(source),
-          destination_(destination) {}
+    explicit Restorer(const RestorerDeps& deps) : RestorerDeps(deps) {}
 
     bool is_to_be_mapped(uint64_t handle);
     void begin_exec(Thread&);
@@ -100,30 +82,6 @@ private:
     void hand_plan(Process&, uint64_t notification);
     Status hand_plan(Process&, Restore&, uint64_t notification);
     void exec_stub(Thread&);
-
-    const WorkerSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    Guests& guests_;
-    Families& families_;
-    const GuestRegistry& registry_;
-    GuestClocks& clocks_;
-    Contents& contents_;
-    LazyFiles& lazy_files_;
-    SharedCopies& shared_copies_;
-    GuestInjector& injector_;
-    HomeSession& session_;
-    OneWayCalls& one_way_;
-    Timekeeper& timekeeper_;
-    MetadataCache& metadata_;
-    ProgramStates& programs_;
-    GuestMappings& mappings_;
-    FastPath& fast_path_;
-    SyscallForwarder& forwarder_;
-    SignalMasks& masks_;
-    CloneQueue& clones_;
-    MigrationSource& source_;
-    MigrationDestination& destination_;
 
     std::unordered_map<HomePid, std::unique_ptr<Restore>> restores_;
     std::deque<HomePid> stubs_waiting_;  // Restores that wait until ids can be chosen.

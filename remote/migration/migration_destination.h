@@ -10,42 +10,30 @@
 
 namespace omx {
 
-class Families;
-class GuestInjector;
-class GuestMappings;
-class GuestRegistry;
-class HomeSession;
-class PeerLinks;
-class Restorer;
-class SignalDelivery;
-class SignalMasks;
-class Timekeeper;
-struct WorkerSetup;
+struct MigrationDestinationDeps {
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    Families& families_;
+    GuestClocks& clocks_;
+    Contents& contents_;
+    SharedCopies& shared_copies_;
+    GuestInjector& injector_;
+    HomeSession& session_;
+    Timekeeper& timekeeper_;
+    GuestMappings& mappings_;
+    SignalMasks& masks_;
+    SignalDelivery& signals_;
+    Restorer& restorer_;
+};
 
-class MigrationDestination {
+class MigrationDestination : MigrationDestinationDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    MigrationDestination(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Families& families,
-                         GuestClocks& clocks, Contents& contents, SharedCopies& shared_copies, GuestInjector& injector,
-                         HomeSession& session, Timekeeper& timekeeper, GuestMappings& mappings, SignalMasks& masks,
-                         SignalDelivery& signals, Restorer& restorer)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          guests_(guests),
-          families_(families),
-          clocks_(clocks),
-          contents_(contents),
-          shared_copies_(shared_copies),
-          injector_(injector),
-          session_(session),
-          timekeeper_(timekeeper),
-          mappings_(mappings),
-          masks_(masks),
-          signals_(signals),
-          restorer_(restorer) {}
+    explicit MigrationDestination(const MigrationDestinationDeps& deps) : MigrationDestinationDeps(deps) {}
 
     void join(GuestRegistry&);
     void open_route(PeerLinks&, const route::Accept&);
@@ -69,22 +57,6 @@ private:
     void refuse_awaited(HomePid);
     Status make_thread(Thread& leader, const ThreadState&);
     bool sleeps_on(Thread&, const ThreadState&, int64_t since);
-
-    const WorkerSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    Guests& guests_;
-    Families& families_;
-    GuestClocks& clocks_;
-    Contents& contents_;
-    SharedCopies& shared_copies_;
-    GuestInjector& injector_;
-    HomeSession& session_;
-    Timekeeper& timekeeper_;
-    GuestMappings& mappings_;
-    SignalMasks& masks_;
-    SignalDelivery& signals_;
-    Restorer& restorer_;
 
     std::vector<ExpectFrame> expected_early_;  // These came before a stub could be made.
     // Processes whose source is being told which pages their stubs have.

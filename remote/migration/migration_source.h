@@ -8,43 +8,30 @@
 
 namespace omx {
 
-class CheckpointSource;
-class CloneQueue;
-class GuestInjector;
-class GuestMappings;
-class GuestRegistry;
-class PeerLinks;
-class Restorer;
-class SignalDelivery;
-class SignalMasks;
-class SyscallForwarder;
-class Timekeeper;
-struct WorkerSetup;
+struct MigrationSourceDeps {
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    const GuestRegistry& registry_;
+    GuestClocks& clocks_;
+    GuestInjector& injector_;
+    Timekeeper& timekeeper_;
+    CheckpointSource& checkpoints_;
+    GuestMappings& mappings_;
+    SyscallForwarder& forwarder_;
+    SignalMasks& masks_;
+    SignalDelivery& signals_;
+    CloneQueue& clones_;
+    Restorer& restorer_;
+};
 
-class MigrationSource {
+class MigrationSource : MigrationSourceDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    MigrationSource(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, const GuestRegistry& registry,
-                    GuestClocks& clocks, GuestInjector& injector, Timekeeper& timekeeper, CheckpointSource& checkpoints,
-                    GuestMappings& mappings, SyscallForwarder& forwarder, SignalMasks& masks, SignalDelivery& signals,
-                    CloneQueue& clones, Restorer& restorer)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          guests_(guests),
-          registry_(registry),
-          clocks_(clocks),
-          injector_(injector),
-          timekeeper_(timekeeper),
-          checkpoints_(checkpoints),
-          mappings_(mappings),
-          forwarder_(forwarder),
-          masks_(masks),
-          signals_(signals),
-          clones_(clones),
-          restorer_(restorer) {}
+    explicit MigrationSource(const MigrationSourceDeps& deps) : MigrationSourceDeps(deps) {}
 
     void bring_home(Process&, const std::string& reason, const std::string& call);
     bool dies_at_home(Thread&, const siginfo_t&, bool from_home);
@@ -92,22 +79,6 @@ private:
     void stop_behind_its_memory(Process&);
     void look_who_goes_ahead();
     void begin_rounds(Process&, UniqueFd userfault);
-
-    const WorkerSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    Guests& guests_;
-    const GuestRegistry& registry_;
-    GuestClocks& clocks_;
-    GuestInjector& injector_;
-    Timekeeper& timekeeper_;
-    CheckpointSource& checkpoints_;
-    GuestMappings& mappings_;
-    SyscallForwarder& forwarder_;
-    SignalMasks& masks_;
-    SignalDelivery& signals_;
-    CloneQueue& clones_;
-    Restorer& restorer_;
 
     Alarm ahead_look_{loop_, [this] { look_who_goes_ahead(); }};
     // Processes whose memory is being pre-copied from here.

@@ -77,15 +77,15 @@ private:
         {.suspend = std::bind_front(&GuestLimits::suspend_for_home, &limits_),
          .ask_clock = [this] { link_.send(FrameType::clock_ask, 0, ClockAsk{clocks_.now(), 0}); },
          .expel = [this] { session_.say_ending(kNodeExpels); }}};
-    GracePeriod grace_{setup_, loop_, link_, session_, absent_home_, std::bind_front(&Worker::on_reconnected, this)};
+    GracePeriod grace_{{setup_, loop_, link_, session_, absent_home_}, std::bind_front(&Worker::on_reconnected, this)};
     OneWayCalls one_way_{loop_, link_, guests_, contents_,
         {.tell_shared = std::bind_front(&GuestMappings::tell_shared, &mappings_)}};
-    Timekeeper timekeeper_{loop_, link_, guests_, clocks_, injector_,
+    Timekeeper timekeeper_{{loop_, link_, guests_, clocks_, injector_},
         {.sleep_broken_off = std::bind_front(&MigrationDestination::sleep_broken_off, &destination_)}};
     PieceReader pieces_{loop_, link_, setup_.features,
         {.connect_to_cache = std::bind_front(&Contents::connect_to_pieces, &contents_),
          .before_cached_data = std::bind_front(&Journals::before_frame, &journals_)}};
-    Delegations delegations_{setup_, loop_, link_, guests_, one_way_, pieces_,
+    Delegations delegations_{{setup_, loop_, link_, guests_, one_way_, pieces_},
         {.forward = [this](auto& t, auto& call) { masks_.tell_mask(t), forwarder_.forward(t, call.notification, call.nr, call.args, call.both); },
          .tell_stores = [this](auto& p) { mappings_.tell_stores(p, SYS_write, {}); },
          .restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); },
@@ -102,36 +102,36 @@ private:
     CachedFiles cached_files_{contents_, std::bind_front(&OneWayCalls::tell_message, &one_way_)};
     MetadataCache metadata_{guests_, cached_files_, std::bind_front(&Journals::before_names, &journals_)};
     DescriptorCalls descriptors_{setup_.features, guests_, one_way_, delegations_};
-    FileCalls files_{guests_, contents_, one_way_, cached_files_, metadata_, descriptors_,
+    FileCalls files_{{guests_, contents_, one_way_, cached_files_, metadata_, descriptors_},
         {.restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); },
          .tell_stores = [this](auto& p) { mappings_.tell_stores(p, SYS_write, {}); },
          .before_answer = std::bind_front(&Journals::before_answer, &journals_)}};
     ProgramStates programs_{guests_, metadata_};
-    GuestMappings mappings_{setup_, loop_, link_, guests_, contents_, lazy_files_, shared_copies_, injector_, session_,
-        delegations_, forwarder_, restorer_, source_};
+    GuestMappings mappings_{{setup_, loop_, link_, guests_, contents_, lazy_files_, shared_copies_, injector_, session_,
+        delegations_, forwarder_, restorer_, source_}};
     RemoteAccesses remote_accesses_{injector_,
         {.forward = [this](auto& t, auto& args) { masks_.tell_mask(t), forwarder_.forward(t, 0, SYS_futex, args); },
          .bring_home = [this](auto& p, auto& reason) { source_.bring_home(p, reason, "futex"); },
          .resume_after_fault = [this](auto& t, auto& regs) { signals_.resume_after_fault(t, SIGBUS, regs); }}};
     FastPath fast_path_{setup_, guests_, metadata_};
-    Journals journals_{setup_, loop_, guests_, one_way_, delegations_, metadata_, descriptors_, files_, fast_path_};
-    SyscallForwarder forwarder_{setup_, loop_, link_, guests_, contents_, injector_, session_, one_way_, delegations_,
-        timekeeper_, journals_, files_, mappings_, descriptors_, masks_, clones_, restorer_, stops_, source_};
-    SignalMasks masks_{link_, guests_, injector_, one_way_, forwarder_};
-    SignalDelivery signals_{setup_, link_, guests_, injector_, session_, delegations_, mappings_,
-        remote_accesses_, fast_path_, forwarder_, masks_, clones_, restorer_, source_, destination_};
-    CloneQueue clones_{setup_, link_, guests_, families_, injector_, session_, one_way_, timekeeper_, descriptors_, mappings_,
-        forwarder_, masks_, signals_, restorer_, stops_, source_};
-    Restorer restorer_{setup_, loop_, link_, guests_, families_, registry_, clocks_, contents_, lazy_files_, shared_copies_,
+    Journals journals_{{setup_, loop_, guests_, one_way_, delegations_, metadata_, descriptors_, files_, fast_path_}};
+    SyscallForwarder forwarder_{{setup_, loop_, link_, guests_, contents_, injector_, session_, one_way_, delegations_,
+        timekeeper_, journals_, files_, mappings_, descriptors_, masks_, clones_, restorer_, stops_, source_}};
+    SignalMasks masks_{{link_, guests_, injector_, one_way_, forwarder_}};
+    SignalDelivery signals_{{setup_, link_, guests_, injector_, session_, delegations_, mappings_,
+        remote_accesses_, fast_path_, forwarder_, masks_, clones_, restorer_, source_, destination_}};
+    CloneQueue clones_{{setup_, link_, guests_, families_, injector_, session_, one_way_, timekeeper_, descriptors_, mappings_,
+        forwarder_, masks_, signals_, restorer_, stops_, source_}};
+    Restorer restorer_{{setup_, loop_, link_, guests_, families_, registry_, clocks_, contents_, lazy_files_, shared_copies_,
         injector_, session_, one_way_, timekeeper_, metadata_, programs_, mappings_, fast_path_, forwarder_, masks_, clones_,
-        source_, destination_};
-    GuestStops stops_{loop_, link_, guests_, registry_, injector_, timekeeper_, remote_accesses_, journals_,
-        forwarder_, masks_, signals_, clones_, restorer_, source_};
-    MigrationSource source_{setup_, loop_, link_, guests_, registry_, clocks_, injector_, timekeeper_,
-        checkpoints_, mappings_, forwarder_, masks_, signals_, clones_, restorer_};
-    MigrationDestination destination_{setup_, loop_, link_, guests_, families_, clocks_, contents_, shared_copies_,
-        injector_, session_, timekeeper_, mappings_, masks_, signals_, restorer_};
-    GuestLimits limits_{setup_, link_, guests_, signals_, restorer_};
+        source_, destination_}};
+    GuestStops stops_{{loop_, link_, guests_, registry_, injector_, timekeeper_, remote_accesses_, journals_,
+        forwarder_, masks_, signals_, clones_, restorer_, source_}};
+    MigrationSource source_{{setup_, loop_, link_, guests_, registry_, clocks_, injector_, timekeeper_,
+        checkpoints_, mappings_, forwarder_, masks_, signals_, clones_, restorer_}};
+    MigrationDestination destination_{{setup_, loop_, link_, guests_, families_, clocks_, contents_, shared_copies_,
+        injector_, session_, timekeeper_, mappings_, masks_, signals_, restorer_}};
+    GuestLimits limits_{{setup_, link_, guests_, signals_, restorer_}};
 };
 
 }  // namespace omx

@@ -36,15 +36,15 @@ struct Services : LinkPair {
     KeptFiles kept;
     ProcessTable table;
     SupervisorGroup group{{}, *loop, {}};
-    JobReport report{setup, link, stats, group, table};
-    NodeSession session{setup, *loop, link, table, report, {.hear_link = [] { return false; }}};
+    JobReport report{{setup, link, stats, group, table}};
+    NodeSession session{{setup, *loop, link, table, report}, {.hear_link = [] { return false; }}};
     OldCopies old_copies{link, session};
-    FileServer files{link, stats, kept, table, session, JobLimits().files};
+    FileServer files{{link, stats, kept, table, session}, JobLimits().files};
     SharedFiles shared{[](HomePid) { return true; }};
     LateWrites late_writes{*loop, table, report, {}};
-    DelegationServer delegations{setup, *loop,   link,        stats, shared, kept, late_writes.output(),
-                                 table, session, late_writes, {}};
-    PieceSender sender{link, stats, session, files, delegations};
+    DelegationServer delegations{
+        {setup, *loop, link, stats, shared, kept, late_writes.output(), table, session, late_writes}, {}};
+    PieceSender sender{{link, stats, session, files, delegations}};
     DeputyProcess& process = add(table, kPid);
 
     uint64_t serve(std::string_view text) {

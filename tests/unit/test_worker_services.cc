@@ -19,7 +19,7 @@ struct WorkerServices : LinkPair {
     int shared_told = 0;
     HomeSession session{*loop, link};
     AbsentHome absent_home{*loop, 1s, {}};
-    GracePeriod grace{setup, *loop, link, session, absent_home, [] {}};
+    GracePeriod grace{{setup, *loop, link, session, absent_home}, [] {}};
     OneWayCalls one_way{*loop, link, guests, contents, {.tell_shared = [this](uint32_t) { shared_told++; }}};
 
     // A turn of the loop may end early without running a handler, because its wait can be interrupted.

@@ -12,8 +12,6 @@
 
 namespace omx {
 
-struct WorkerSetup;
-
 class Families {
 public:
     struct Hooks {

@@ -7,10 +7,6 @@
 
 namespace omx {
 
-class Delegations;
-class GuestRegistry;
-class OneWayCalls;
-
 class DescriptorCalls {
 public:
     using Thread = GuestThread;

@@ -4,17 +4,22 @@
 #include <set>
 
 #include "loader/island/journal.h"
+#include "remote/base/components.h"
 #include "remote/files/cache/cached_files.h"
 #include "remote/files/delegation/delegation.h"
 
 namespace omx {
 
-class DescriptorCalls;
-class GuestRegistry;
-class MetadataCache;
-class OneWayCalls;
+struct FileCallsDeps {
+    Guests& guests_;
+    Contents& contents_;
+    OneWayCalls& one_way_;
+    CachedFiles& files_;
+    MetadataCache& metadata_;
+    DescriptorCalls& descriptors_;
+};
 
-class FileCalls {
+class FileCalls : FileCallsDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
@@ -24,15 +29,7 @@ public:
         std::function<void(Thread&, const GuestCall&)> before_answer;
     };
 
-    FileCalls(Guests& guests, Contents& contents, OneWayCalls& one_way, CachedFiles& files, MetadataCache& metadata,
-              DescriptorCalls& descriptors, Hooks hooks)
-        : guests_(guests),
-          contents_(contents),
-          one_way_(one_way),
-          files_(files),
-          metadata_(metadata),
-          descriptors_(descriptors),
-          hooks_(std::move(hooks)) {}
+    FileCalls(const FileCallsDeps& deps, Hooks hooks) : FileCallsDeps(deps), hooks_(std::move(hooks)) {}
 
     void join(GuestRegistry&);
     // False if the call has to take another way.
@@ -66,12 +63,6 @@ private:
     void tell_offset(Thread&, const GuestCall&, const OpenFile&, int64_t offset);
     void describe(Thread&, const GuestCall&, OpenFile&, const cache::Opened&);
 
-    Guests& guests_;
-    Contents& contents_;
-    OneWayCalls& one_way_;
-    CachedFiles& files_;
-    MetadataCache& metadata_;
-    DescriptorCalls& descriptors_;
     Hooks hooks_;
     std::vector<Waiting> waiting_;
     std::set<HomeTid> first_readers_;  // Their last read was the first of its file that the cache could not answer.

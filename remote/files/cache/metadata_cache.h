@@ -11,9 +11,6 @@
 
 namespace omx {
 
-class CachedFiles;
-class GuestRegistry;
-
 class MetadataCache {
 public:
     using Thread = GuestThread;

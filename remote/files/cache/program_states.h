@@ -7,8 +7,6 @@
 
 namespace omx {
 
-class MetadataCache;
-
 class ProgramStates {
 public:
     ProgramStates(Guests& guests, const MetadataCache& metadata) : guests_(guests), metadata_(metadata) {}

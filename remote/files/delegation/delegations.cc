@@ -47,19 +47,15 @@ bool is_sound(const Grant& grant) {
 
 }  // namespace
 
-Delegations::Delegations(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, OneWayCalls& one_way,
-                         PieceReader& pieces, Hooks hooks)
-    : setup_(setup),
-      guests_(guests),
-      one_way_(one_way),
-      pieces_(pieces),
+Delegations::Delegations(const DelegationsDeps& deps, Hooks hooks)
+    : DelegationsDeps(deps),
       hooks_(std::move(hooks)),
-      outbox_(loop, [&link] { link.send_leader(); }),
-      pipes_(loop, guests, outbox_,
+      outbox_(loop_, [&link_] { link_.send_leader(); }),
+      pipes_(loop_, guests_, outbox_,
              {std::bind_front(&Delegations::answer, this), std::bind_front(&Delegations::forward, this),
               hooks_.end_loans}),
-      direct_(setup.exports.get(), outbox_) {
-    link.lead_each_by(FrameType::delegation, [this] { return outbox_.take(); });
+      direct_(setup_.exports.get(), outbox_) {
+    link_.lead_each_by(FrameType::delegation, [this] { return outbox_.take(); });
 }
 
 bool Delegations::may_delegate_to(const Process& p) const {

@@ -2,6 +2,7 @@
 // calls on them, and returns one before home sees a call that depends on it. It calls higher layers only through its
 // hooks.
 #pragma once
+#include "remote/base/components.h"
 #include "remote/files/delegation/descriptor_history.h"
 #include "remote/files/delegation/direct_access.h"
 #include "remote/files/delegation/file_reader.h"
@@ -10,11 +11,16 @@
 
 namespace omx {
 
-class GuestRegistry;
-class OneWayCalls;
-struct WorkerSetup;
+struct DelegationsDeps {
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    OneWayCalls& one_way_;
+    PieceReader& pieces_;
+};
 
-class Delegations {
+class Delegations : DelegationsDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
@@ -25,7 +31,7 @@ public:
         std::function<void(Thread&, const GuestCall&)> before_answer;
         std::function<void(HomePid)> end_loans;  // Has the calls of its island replayed.
     };
-    Delegations(const WorkerSetup&, Loop&, Link&, Guests&, OneWayCalls&, PieceReader&, Hooks);
+    Delegations(const DelegationsDeps&, Hooks);
 
     // False if the call has to take the usual way. The delegations that it concerns have then been returned.
     bool serves(Thread&, const GuestCall&);
@@ -104,10 +110,6 @@ private:
     void take(const delegation::PipeData& data) { pipes_.on_data(data); }
     void take(const delegation::RecallPipe& recall) { pipes_.give_back(recall.id); }
 
-    const WorkerSetup& setup_;
-    Guests& guests_;
-    OneWayCalls& one_way_;
-    PieceReader& pieces_;
     Hooks hooks_;
 
     DelegationOutbox outbox_;

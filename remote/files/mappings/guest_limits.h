@@ -6,14 +6,17 @@
 
 namespace omx {
 
-class Restorer;
-class SignalDelivery;
-struct WorkerSetup;
+struct GuestLimitsDeps {
+    const WorkerSetup& setup_;
+    Link& link_;
+    Guests& guests_;
+    SignalDelivery& signals_;
+    Restorer& restorer_;
+};
 
-class GuestLimits {
+class GuestLimits : GuestLimitsDeps {
 public:
-    GuestLimits(const WorkerSetup& setup, Link& link, Guests& guests, SignalDelivery& signals, Restorer& restorer)
-        : setup_(setup), link_(link), guests_(guests), signals_(signals), restorer_(restorer) {}
+    explicit GuestLimits(const GuestLimitsDeps& deps) : GuestLimitsDeps(deps) {}
 
     // The daemon repeats a verdict several times a second while there is an excess.
     void on_verdict(MemoryVerdict);
@@ -25,12 +28,6 @@ private:
     bool refuse_arrivals(std::string_view reason);
     void suspend_guests();
     void evict(const MemoryVerdict&);
-
-    const WorkerSetup& setup_;
-    Link& link_;
-    Guests& guests_;
-    SignalDelivery& signals_;
-    Restorer& restorer_;
 
     bool is_over_ = false, waits_for_home_ = false;
     std::optional<Clock::time_point> waits_since_;  // For a guest to leave.

@@ -9,36 +9,28 @@
 
 namespace omx {
 
-class Delegations;
-class GuestInjector;
-class GuestRegistry;
-class HomeSession;
-class MigrationSource;
-class Restorer;
-class SyscallForwarder;
-struct WorkerSetup;
+struct GuestMappingsDeps {
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    Contents& contents_;
+    LazyFiles& lazy_files_;
+    SharedCopies& shared_copies_;
+    GuestInjector& injector_;
+    HomeSession& session_;
+    Delegations& delegations_;
+    SyscallForwarder& forwarder_;
+    Restorer& restorer_;
+    MigrationSource& source_;
+};
 
-class GuestMappings {
+class GuestMappings : GuestMappingsDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    GuestMappings(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Contents& contents,
-                  LazyFiles& lazy_files, SharedCopies& shared_copies, GuestInjector& injector, HomeSession& session,
-                  Delegations& delegations, SyscallForwarder& forwarder, Restorer& restorer, MigrationSource& source)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          guests_(guests),
-          contents_(contents),
-          lazy_files_(lazy_files),
-          shared_copies_(shared_copies),
-          injector_(injector),
-          session_(session),
-          delegations_(delegations),
-          forwarder_(forwarder),
-          restorer_(restorer),
-          source_(source) {}
+    explicit GuestMappings(const GuestMappingsDeps& deps) : GuestMappingsDeps(deps) {}
 
     void join(GuestRegistry&);
     void finish_mmap(Thread&, const GuestCall&, const Reply&);
@@ -81,20 +73,6 @@ private:
     void fill_hole(Process&, uint64_t page);
     void childs_mappings_watched(Thread&, int number);
     void begin_again(Thread&, uint64_t notification);
-
-    const WorkerSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    Guests& guests_;
-    Contents& contents_;
-    LazyFiles& lazy_files_;
-    SharedCopies& shared_copies_;
-    GuestInjector& injector_;
-    HomeSession& session_;
-    Delegations& delegations_;
-    SyscallForwarder& forwarder_;
-    Restorer& restorer_;
-    MigrationSource& source_;
 
     Alarm shared_tick_{loop_, [this] { on_shared_tick(); }};  // Polls shared mappings between calls.
     unsigned shared_tick_ms_ = 0, shared_ticks_ = 0;          // Its last period, and how often it has fired.

@@ -7,8 +7,6 @@
 
 namespace omx {
 
-class HomeSession;
-
 class NodeProcfs {
 public:
     using Process = GuestProcess;

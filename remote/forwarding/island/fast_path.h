@@ -5,10 +5,6 @@
 
 namespace omx {
 
-class GuestRegistry;
-class MetadataCache;
-struct WorkerSetup;
-
 class FastPath {
 public:
     using Thread = GuestThread;

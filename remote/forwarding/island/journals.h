@@ -8,31 +8,24 @@
 
 namespace omx {
 
-class Delegations;
-class DescriptorCalls;
-class FastPath;
-class FileCalls;
-class GuestRegistry;
-class MetadataCache;
-class OneWayCalls;
-struct WorkerSetup;
+struct JournalsDeps {
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Guests& guests_;
+    OneWayCalls& one_way_;
+    Delegations& delegations_;
+    MetadataCache& metadata_;
+    DescriptorCalls& descriptors_;
+    FileCalls& files_;
+    FastPath& fast_path_;
+};
 
-class Journals {
+class Journals : JournalsDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    Journals(const WorkerSetup& setup, Loop& loop, Guests& guests, OneWayCalls& one_way, Delegations& delegations,
-             MetadataCache& metadata, DescriptorCalls& descriptors, FileCalls& files, FastPath& fast_path)
-        : setup_(setup),
-          guests_(guests),
-          one_way_(one_way),
-          delegations_(delegations),
-          metadata_(metadata),
-          descriptors_(descriptors),
-          files_(files),
-          fast_path_(fast_path),
-          tick_(loop, [this] { on_tick(); }) {}
+    explicit Journals(const JournalsDeps& deps) : JournalsDeps(deps), tick_(loop_, [this] { on_tick(); }) {}
 
     void join(GuestRegistry&);
     // The worker is about to handle the thread's call, or the reply to it.
@@ -72,15 +65,6 @@ private:
     void retire();
     bool replay(Process&, Borrower&, const omx_record&, View written);
     void on_tick();
-
-    const WorkerSetup& setup_;
-    Guests& guests_;
-    OneWayCalls& one_way_;
-    Delegations& delegations_;
-    MetadataCache& metadata_;
-    DescriptorCalls& descriptors_;
-    FileCalls& files_;
-    FastPath& fast_path_;
 
     JournalFile file_;
     std::unordered_map<HomePid, Borrower> borrowers_;

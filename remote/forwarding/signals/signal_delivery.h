@@ -7,47 +7,33 @@
 
 namespace omx {
 
-class RemoteAccesses;
-class Delegations;
-class CloneQueue;
-class FastPath;
-class GuestInjector;
-class GuestMappings;
-class HomeSession;
-class MigrationDestination;
-class MigrationSource;
-class Restorer;
-class SignalMasks;
-class SyscallForwarder;
-struct WorkerSetup;
-
 // `told_before`: it merged with a signal that was delivered earlier.
 enum class SignalSource { other, home, told_before };
 
-class SignalDelivery {
+struct SignalDeliveryDeps {
+    const WorkerSetup& setup_;
+    Link& link_;
+    Guests& guests_;
+    GuestInjector& injector_;
+    HomeSession& session_;
+    Delegations& delegations_;
+    GuestMappings& mappings_;
+    RemoteAccesses& remote_accesses_;
+    FastPath& fast_path_;
+    SyscallForwarder& forwarder_;
+    SignalMasks& masks_;
+    CloneQueue& clones_;
+    Restorer& restorer_;
+    MigrationSource& source_;
+    MigrationDestination& destination_;
+};
+
+class SignalDelivery : SignalDeliveryDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    SignalDelivery(const WorkerSetup& setup, Link& link, Guests& guests, GuestInjector& injector, HomeSession& session,
-                   Delegations& delegations, GuestMappings& mappings, RemoteAccesses& remote_accesses,
-                   FastPath& fast_path, SyscallForwarder& forwarder, SignalMasks& masks, CloneQueue& clones,
-                   Restorer& restorer, MigrationSource& source, MigrationDestination& destination)
-        : setup_(setup),
-          link_(link),
-          guests_(guests),
-          injector_(injector),
-          session_(session),
-          delegations_(delegations),
-          mappings_(mappings),
-          remote_accesses_(remote_accesses),
-          fast_path_(fast_path),
-          forwarder_(forwarder),
-          masks_(masks),
-          clones_(clones),
-          restorer_(restorer),
-          source_(source),
-          destination_(destination) {}
+    explicit SignalDelivery(const SignalDeliveryDeps& deps) : SignalDeliveryDeps(deps) {}
 
     void wait_again(Thread&);
     void on_signal(const SignalFrame&);
@@ -71,22 +57,6 @@ private:
     HomeTid who_takes(const Process&, HomeTid at_home, int signal);
     void let_others_take(const Process&, int signal);
     HomeTid who_is_timed(Process&, int signal);
-
-    const WorkerSetup& setup_;
-    Link& link_;
-    Guests& guests_;
-    GuestInjector& injector_;
-    HomeSession& session_;
-    Delegations& delegations_;
-    GuestMappings& mappings_;
-    RemoteAccesses& remote_accesses_;
-    FastPath& fast_path_;
-    SyscallForwarder& forwarder_;
-    SignalMasks& masks_;
-    CloneQueue& clones_;
-    Restorer& restorer_;
-    MigrationSource& source_;
-    MigrationDestination& destination_;
 
     // Home's frames for a process that is still being created here. One for a thread has no pid.
     struct EarlyFrame {

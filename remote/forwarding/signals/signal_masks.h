@@ -5,18 +5,20 @@
 
 namespace omx {
 
-class GuestInjector;
-class GuestRegistry;
-class OneWayCalls;
-class SyscallForwarder;
+struct SignalMasksDeps {
+    Link& link_;
+    Guests& guests_;
+    GuestInjector& injector_;
+    OneWayCalls& one_way_;
+    SyscallForwarder& forwarder_;
+};
 
-class SignalMasks {
+class SignalMasks : SignalMasksDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    SignalMasks(Link& link, Guests& guests, GuestInjector& injector, OneWayCalls& one_way, SyscallForwarder& forwarder)
-        : link_(link), guests_(guests), injector_(injector), one_way_(one_way), forwarder_(forwarder) {}
+    explicit SignalMasks(const SignalMasksDeps& deps) : SignalMasksDeps(deps) {}
 
     void join(GuestRegistry&);
     void use_up_handler(Thread&, int signal);
@@ -29,12 +31,6 @@ public:
 
 private:
     bool tell_action(Thread&, int signal, const SignalAction&, bool used_up = false);
-
-    Link& link_;
-    Guests& guests_;
-    GuestInjector& injector_;
-    OneWayCalls& one_way_;
-    SyscallForwarder& forwarder_;
 };
 
 void follow_mask(GuestThread&, const CallArgs&);

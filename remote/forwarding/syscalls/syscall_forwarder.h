@@ -6,52 +6,34 @@
 
 namespace omx {
 
-class Delegations;
-class CloneQueue;
-class DescriptorCalls;
-class FileCalls;
-class GuestInjector;
-class GuestMappings;
-class GuestRegistry;
-class GuestStops;
-class HomeSession;
-class Journals;
-class MigrationSource;
-class OneWayCalls;
-class Restorer;
-class SignalMasks;
-class Timekeeper;
-struct WorkerSetup;
+struct SyscallForwarderDeps {
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    Contents& contents_;
+    GuestInjector& injector_;
+    HomeSession& session_;
+    OneWayCalls& one_way_;
+    Delegations& delegations_;
+    Timekeeper& timekeeper_;
+    Journals& journals_;
+    FileCalls& files_;
+    GuestMappings& mappings_;
+    DescriptorCalls& descriptors_;
+    SignalMasks& masks_;
+    CloneQueue& clones_;
+    Restorer& restorer_;
+    GuestStops& stops_;
+    MigrationSource& source_;
+};
 
-class SyscallForwarder {
+class SyscallForwarder : SyscallForwarderDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
 
-    SyscallForwarder(const WorkerSetup& setup, Loop& loop, Link& link, Guests& guests, Contents& contents,
-                     GuestInjector& injector, HomeSession& session, OneWayCalls& one_way, Delegations& delegations,
-                     Timekeeper& timekeeper, Journals& journals, FileCalls& files, GuestMappings& mappings,
-                     DescriptorCalls& descriptors, SignalMasks& masks, CloneQueue& clones, Restorer& restorer,
-                     GuestStops& stops, MigrationSource& source)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          guests_(guests),
-          contents_(contents),
-          injector_(injector),
-          session_(session),
-          one_way_(one_way),
-          delegations_(delegations),
-          timekeeper_(timekeeper),
-          journals_(journals),
-          files_(files),
-          mappings_(mappings),
-          descriptors_(descriptors),
-          masks_(masks),
-          clones_(clones),
-          restorer_(restorer),
-          stops_(stops),
-          source_(source) {}
+    explicit SyscallForwarder(const SyscallForwarderDeps& deps) : SyscallForwarderDeps(deps) {}
 
     void join(GuestRegistry&);
     void on_listener(Listener&);
@@ -77,26 +59,6 @@ private:
     Process* guest_of(const Process& caller, uint64_t number);
     void begin_memory_call(Thread&, uint64_t notification, uint32_t nr, const CallArgs&, std::string_view why);
     void finish_memory_copy(Thread&, const GuestCall&);
-
-    const WorkerSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    Guests& guests_;
-    Contents& contents_;
-    GuestInjector& injector_;
-    HomeSession& session_;
-    OneWayCalls& one_way_;
-    Delegations& delegations_;
-    Timekeeper& timekeeper_;
-    Journals& journals_;
-    FileCalls& files_;
-    GuestMappings& mappings_;
-    DescriptorCalls& descriptors_;
-    SignalMasks& masks_;
-    CloneQueue& clones_;
-    Restorer& restorer_;
-    GuestStops& stops_;
-    MigrationSource& source_;
 
     BusyPolls busy_polls_{guests_};
     uint64_t last_call_ = 0;

@@ -9,10 +9,15 @@
 
 namespace omx {
 
-class GuestInjector;
-class GuestRegistry;
+struct TimekeeperDeps {
+    Loop& loop_;
+    Link& link_;
+    Guests& guests_;
+    GuestClocks& clocks_;
+    GuestInjector& injector_;
+};
 
-class Timekeeper {
+class Timekeeper : TimekeeperDeps {
 public:
     using Thread = GuestThread;
     using Process = GuestProcess;
@@ -20,8 +25,7 @@ public:
         std::function<bool(Thread&, user_regs_struct&)> sleep_broken_off;
     };
 
-    Timekeeper(Loop& loop, Link& link, Guests& guests, GuestClocks& clocks, GuestInjector& injector, Hooks hooks)
-        : loop_(loop), link_(link), guests_(guests), clocks_(clocks), injector_(injector), hooks_(std::move(hooks)) {}
+    Timekeeper(const TimekeeperDeps& deps, Hooks hooks) : TimekeeperDeps(deps), hooks_(std::move(hooks)) {}
 
     void join(GuestRegistry&);
     void begin_timed_call(Thread&);
@@ -55,11 +59,6 @@ private:
     int64_t set_cpu_timer(Thread&, CpuTimer&, const CallArgs&, uint64_t now_ns);
     std::optional<uint64_t> look_at(Process&, int32_t id, CpuTimer&);
 
-    Loop& loop_;
-    Link& link_;
-    Guests& guests_;
-    GuestClocks& clocks_;
-    GuestInjector& injector_;
     Hooks hooks_;
 
     std::unordered_map<HomePid, EndedUse> ended_use_;  // Until they are waited for, or return.

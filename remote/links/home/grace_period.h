@@ -13,17 +13,19 @@ namespace omx {
 
 struct WorkerSetup;
 
-class GracePeriod {
+struct GracePeriodDeps {
+    const WorkerSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    HomeSession& session_;
+    AbsentHome& absent_home_;
+};
+
+class GracePeriod : GracePeriodDeps {
 public:
     // `on_reconnected` must watch the link's new connection.
-    GracePeriod(const WorkerSetup& setup, Loop& loop, Link& link, HomeSession& session, AbsentHome& absent_home,
-                std::function<void()> on_reconnected)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          session_(session),
-          absent_home_(absent_home),
-          on_reconnected_(std::move(on_reconnected)) {}
+    GracePeriod(const GracePeriodDeps& deps, std::function<void()> on_reconnected)
+        : GracePeriodDeps(deps), on_reconnected_(std::move(on_reconnected)) {}
 
     void link_broke(const Error&);
     void go_on_over(UniqueFd, uint64_t frames_there);
@@ -34,11 +36,6 @@ public:
 private:
     void resume(std::unique_ptr<Channel>, uint64_t frames_there);
 
-    const WorkerSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    HomeSession& session_;
-    AbsentHome& absent_home_;
     std::function<void()> on_reconnected_;
 
     SecureRejoins rejoins_{loop_, std::bind_front(&GracePeriod::resume, this)};

@@ -10,8 +10,6 @@
 
 namespace omx {
 
-class GuestRegistry;
-
 struct OneWayCall {
     HomeTid tid;
     uint32_t nr;

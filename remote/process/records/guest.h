@@ -9,6 +9,7 @@
 #include "protocol/base/retired_records.h"
 #include "protocol/metadata/messages.h"
 #include "protocol/syscalls/marshal.h"
+#include "remote/base/components.h"
 #include "remote/process/state/forwarded_call.h"
 #include "remote/process/records/arrivals.h"
 #include "remote/process/state/cpu_timers.h"

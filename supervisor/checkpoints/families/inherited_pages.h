@@ -10,9 +10,6 @@
 
 namespace omx {
 
-class MigrationRegistry;
-class ProcessTable;
-
 class InheritedPages {
 public:
     using Process = DeputyProcess;

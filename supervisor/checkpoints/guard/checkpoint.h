@@ -11,8 +11,6 @@
 
 namespace omx {
 
-class KeptFiles;
-
 struct Checkpoint {
     Bytes body;  // The image's views may point into it.
     Image image;

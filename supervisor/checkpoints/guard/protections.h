@@ -17,13 +17,6 @@ namespace omx {
 constexpr std::string_view kNoCheckpointYet = "it has no checkpoint yet";
 constexpr std::string_view kMemoryWasAccessed = "another process has accessed its memory";
 
-class FamilyStores;
-class JobPolicy;
-struct JobSetup;
-class LateWrites;
-class MigrationRegistry;
-class ProcessTable;
-
 struct Protection {
     Protection(RecoverMode its_mode, double now) : mode(its_mode), schedule(now) {}
 
@@ -52,22 +45,24 @@ struct Protection {
     }
 };
 
-class Protections {
+struct ProtectionsDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    ProcessTable& table_;
+    FamilyStores& families_;
+    JobPolicy& policy_;
+    LateWrites& late_writes_;
+};
+
+class Protections : ProtectionsDeps {
 public:
     using Process = DeputyProcess;
     struct Hooks {
         std::function<void()> on_schedule_change;
         std::function<void(View call)> run_one_way_call;
     };
-    Protections(const JobSetup& setup, Loop& loop, ProcessTable& table, FamilyStores& families, JobPolicy& policy,
-                LateWrites& late_writes, Hooks hooks)
-        : setup_(setup),
-          table_(table),
-          families_(families),
-          policy_(policy),
-          late_writes_(late_writes),
-          hooks_(std::move(hooks)),
-          private_files_(loop, [this] { expose_intruded(); }) {}
+    Protections(const ProtectionsDeps& deps, Hooks hooks)
+        : ProtectionsDeps(deps), hooks_(std::move(hooks)), private_files_(loop_, [this] { expose_intruded(); }) {}
 
     void join(MigrationRegistry&);
     // For a stay that begins now.
@@ -116,11 +111,6 @@ private:
     void count_stored_bytes();
     Result<UniqueFd> create_file();
 
-    const JobSetup& setup_;
-    ProcessTable& table_;
-    FamilyStores& families_;
-    JobPolicy& policy_;
-    LateWrites& late_writes_;
     Hooks hooks_;
 
     PrivateFiles private_files_;

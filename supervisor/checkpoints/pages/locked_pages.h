@@ -21,7 +21,6 @@ public:
     // Needed once after it has come out of a parcel.
     Status lock() { return lock(slots_); }
 
-    [[nodiscard]] uint64_t page_count() const { return slots_ - free_.size(); }
     [[nodiscard]] int fd() const { return file_.get(); }
     OMX_FIELDS(file_, slots_, free_)
 

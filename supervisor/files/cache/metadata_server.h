@@ -9,32 +9,27 @@
 
 namespace omx {
 
-class FileServer;
-struct JobStats;
-class KeptFiles;
-class MigrationRegistry;
-class NodeSession;
-class ProcessTable;
+struct MetadataServerDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    JobStats& stats_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    FileServer& file_server_;
+};
 
-class MetadataServer {
+class MetadataServer : MetadataServerDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
     // The node has opened a file for a guest, and `pin` is our descriptor for it.
     using OnCachedOpen = std::function<void(Process&, int pin)>;
 
-    MetadataServer(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table,
-                   NodeSession& session, FileServer& file_server, OnCachedOpen on_cached_open)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          stats_(stats),
-          kept_(kept),
-          table_(table),
-          session_(session),
-          file_server_(file_server),
-          on_cached_open_(std::move(on_cached_open)) {
-        inotify_.run_in(loop);
+    MetadataServer(const MetadataServerDeps& deps, OnCachedOpen on_cached_open)
+        : MetadataServerDeps(deps), on_cached_open_(std::move(on_cached_open)) {
+        inotify_.run_in(loop_);
         known_names_.on_late_news([this] { watch_names(); });
     }
 
@@ -78,14 +73,6 @@ private:
     bool apply(const cache::NoteOpened&);
     bool apply(const cache::Release& release) { return keeps_pins_ || pins_.release(release.retired); }
 
-    const JobSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    JobStats& stats_;
-    KeptFiles& kept_;
-    ProcessTable& table_;
-    NodeSession& session_;
-    FileServer& file_server_;
     OnCachedOpen on_cached_open_;
 
     Alarm names_look_{loop_, [this] { watch_names(); }};

@@ -11,11 +11,6 @@
 
 namespace omx {
 
-struct JobStats;
-class KeptFiles;
-class MigrationRegistry;
-class NodeSession;
-class ProcessTable;
 class ServedFile;
 
 struct NamedFile {
@@ -28,14 +23,20 @@ struct NamedFile {
     ssize_t read(uint64_t offset, Bytes& to) const;
 };
 
-class FileServer {
+struct FileServerDeps {
+    Link& link_;
+    JobStats& stats_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    NodeSession& session_;
+};
+
+class FileServer : FileServerDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    FileServer(Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table, NodeSession& session,
-               uint64_t most_files)
-        : link_(link), stats_(stats), kept_(kept), table_(table), session_(session), most_files_(most_files) {}
+    FileServer(const FileServerDeps& deps, uint64_t most_files) : FileServerDeps(deps), most_files_(most_files) {}
 
     void join(MigrationRegistry&);
     Result<FileKey> register_file(HomePid, UniqueFd);
@@ -54,11 +55,6 @@ public:
     void drop_files() { files_.clear(); }
 
 private:
-    Link& link_;
-    JobStats& stats_;
-    KeptFiles& kept_;
-    ProcessTable& table_;
-    NodeSession& session_;
     uint64_t most_files_;
 
     std::unordered_map<uint64_t, NamedFile> files_;  // By handle.

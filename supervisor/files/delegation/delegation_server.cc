@@ -64,23 +64,13 @@ bool may_use_export(DeputyThread& t, const HomeCall& call) {
 
 }  // namespace
 
-DelegationServer::DelegationServer(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, SharedFiles& shared,
-                                   KeptFiles& kept, StreamOutput& output, ProcessTable& table, NodeSession& session,
-                                   LateWrites& late, Hooks hooks)
-    : setup_(setup),
-      link_(link),
-      stats_(stats),
-      shared_(shared),
-      kept_(kept),
-      output_(output),
-      table_(table),
-      session_(session),
-      late_(late),
+DelegationServer::DelegationServer(const DelegationServerDeps& deps, Hooks hooks)
+    : DelegationServerDeps(deps),
       hooks_(std::move(hooks)),
-      pipes_(loop, scan_, output,
+      pipes_(loop_, scan_, output_,
              {[this](FileHolder end) { return hooks_.allows_writes(end.pid, -1) ? borrow(end) : UniqueFd(); },
               std::bind_front(&DelegationServer::send, this)}) {
-    link.lead_each_by(FrameType::delegation, [this] { return due_recalls(); });
+    link_.lead_each_by(FrameType::delegation, [this] { return due_recalls(); });
 }
 
 // We act with our own rights, and a trace must show every call.

@@ -9,14 +9,21 @@
 namespace omx {
 
 class DirectlyUsedFile;
-struct JobSetup;
-struct JobStats;
-class KeptFiles;
-class LateWrites;
-class NodeSession;
-class ProcessTable;
 
-class DelegationServer {
+struct DelegationServerDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    JobStats& stats_;
+    SharedFiles& shared_;
+    KeptFiles& kept_;
+    StreamOutput& output_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    LateWrites& late_;
+};
+
+class DelegationServer : DelegationServerDeps {
 public:
     using Thread = DeputyThread;
     static constexpr size_t kMaxDelegations = 512, kMaxGuarded = 64;
@@ -28,8 +35,7 @@ public:
         std::function<void(HomePid, const CallHead&, const std::function<int64_t()>&)> around_call;
         std::function<bool(HomePid, int number)> allows_writes;
     };
-    DelegationServer(const JobSetup&, Loop&, Link&, JobStats&, SharedFiles&, KeptFiles&, StreamOutput&, ProcessTable&,
-                     NodeSession&, LateWrites&, Hooks);
+    DelegationServer(const DelegationServerDeps&, Hooks);
 
     void on_frame(View body);
     [[nodiscard]] bool is_wanted_by(HomeTid tid) const { return wants_.contains(tid); }
@@ -84,15 +90,6 @@ private:
     bool apply(const delegation::WantPipe&);
     bool apply(const auto& about_pipe) { return pipes_.apply(about_pipe); }
 
-    const JobSetup& setup_;
-    Link& link_;
-    JobStats& stats_;
-    SharedFiles& shared_;
-    KeptFiles& kept_;
-    StreamOutput& output_;
-    ProcessTable& table_;
-    NodeSession& session_;
-    LateWrites& late_;
     Hooks hooks_;
 
     HolderScan scan_;

@@ -9,10 +9,6 @@
 
 namespace omx {
 
-class JobReport;
-class MigrationRegistry;
-class ProcessTable;
-
 class LateWrites {
 public:
     using Thread = DeputyThread;

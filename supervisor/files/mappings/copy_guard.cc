@@ -24,10 +24,9 @@ bool may_map_copy(int file, Features features) {
     return is_ordinary_file(file) && (is_large || is_steady(file));
 }
 
-CopyGuard::CopyGuard(const JobSetup& setup, Loop& loop, Link& link, KeptFiles& kept, ProcessTable& table)
-    : setup_(setup), link_(link), kept_(kept), table_(table), next_check_(loop, [this] { check(); }) {
-    link.lead_each_by(FrameType::mapping, [this] { return reports(); });
-    kept.run_in(loop, [this] { check(); });
+CopyGuard::CopyGuard(const CopyGuardDeps& deps) : CopyGuardDeps(deps), next_check_(loop_, [this] { check(); }) {
+    link_.lead_each_by(FrameType::mapping, [this] { return reports(); });
+    kept_.run_in(loop_, [this] { check(); });
 }
 
 // The next call of a single thread proves that its mapping exists. With several threads, only the node's maps do.

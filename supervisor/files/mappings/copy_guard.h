@@ -3,16 +3,21 @@
 #pragma once
 #include "protocol/event/alarm.h"
 #include "protocol/transport/link.h"
+#include "supervisor/base/options/components.h"
 
 namespace omx {
 
-struct JobSetup;
-class KeptFiles;
-class ProcessTable;
+struct CopyGuardDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+};
 
-class CopyGuard {
+class CopyGuard : CopyGuardDeps {
 public:
-    CopyGuard(const JobSetup&, Loop&, Link&, KeptFiles&, ProcessTable&);
+    explicit CopyGuard(const CopyGuardDeps&);
 
     // Checks all copies now, for guests that make no calls and for writers that wait for a lease.
     void check();
@@ -20,10 +25,6 @@ public:
 private:
     Bytes reports();
 
-    const JobSetup& setup_;
-    Link& link_;
-    KeptFiles& kept_;
-    ProcessTable& table_;
     Alarm next_check_;
 };
 

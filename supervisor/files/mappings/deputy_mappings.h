@@ -7,15 +7,19 @@
 
 namespace omx {
 
-class DeputyInjector;
-class FileServer;
-struct JobSetup;
-class KeptFiles;
-class MigrationRegistry;
-class NodeSession;
-class ProcessTable;
+struct DeputyMappingsDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    SharedFiles& shared_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    NodeSession& session_;
+    FileServer& file_server_;
+};
 
-class DeputyMappings {
+class DeputyMappings : DeputyMappingsDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
@@ -26,19 +30,7 @@ public:
         std::function<void(Thread&, const ReplyHead&, View attachment, std::string_view where)> reply;
     };
 
-    DeputyMappings(const JobSetup& setup, Loop& loop, Link& link, SharedFiles& shared, KeptFiles& kept,
-                   ProcessTable& table, DeputyInjector& injector, NodeSession& session, FileServer& file_server,
-                   Hooks hooks)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          shared_(shared),
-          kept_(kept),
-          table_(table),
-          injector_(injector),
-          session_(session),
-          file_server_(file_server),
-          hooks_(std::move(hooks)) {}
+    DeputyMappings(const DeputyMappingsDeps& deps, Hooks hooks) : DeputyMappingsDeps(deps), hooks_(std::move(hooks)) {}
 
     void join(MigrationRegistry&);
     void say_what_it_may_lock(Thread&, const CallHead&, const CallOrigin&);
@@ -77,15 +69,6 @@ private:
     bool watch_copy(const Process&, const FileKey&);
     void watch_shared();
 
-    const JobSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    SharedFiles& shared_;
-    KeptFiles& kept_;
-    ProcessTable& table_;
-    DeputyInjector& injector_;
-    NodeSession& session_;
-    FileServer& file_server_;
     Hooks hooks_;
 };
 

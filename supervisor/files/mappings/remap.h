@@ -7,8 +7,6 @@
 
 namespace omx {
 
-class DeputyInjector;
-
 // Replaces the mappings of the image's file number `index` by equal ones through a new open file, and returns that.
 // `current` is any descriptor of the file with the mappings' access mode. The process is frozen and has been dumped.
 // An invalid descriptor: nothing has changed. No value: the process has ended.

@@ -6,19 +6,22 @@
 #include <map>
 
 #include "protocol/transport/link.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/files/pieces/source_directory.h"
 
 namespace omx {
 
-class DelegationServer;
-class FileServer;
-struct JobStats;
-class NodeSession;
+struct PieceSenderDeps {
+    Link& link_;
+    JobStats& stats_;
+    NodeSession& session_;
+    FileServer& files_;
+    DelegationServer& delegations_;
+};
 
-class PieceSender {
+class PieceSender : PieceSenderDeps {
 public:
-    PieceSender(Link& link, JobStats& stats, NodeSession& session, FileServer& files, DelegationServer& delegations)
-        : link_(link), stats_(stats), session_(session), files_(files), delegations_(delegations) {}
+    explicit PieceSender(const PieceSenderDeps& deps) : PieceSenderDeps(deps) {}
 
     void on_frame(View body);
     // Only a node of release 0.4.0 sends this.
@@ -40,12 +43,6 @@ private:
     void queue_run();
     void read_next();
     void answer(const Run&, int file, View data, int error);
-
-    Link& link_;
-    JobStats& stats_;
-    NodeSession& session_;
-    FileServer& files_;
-    DelegationServer& delegations_;
 
     std::map<pieces::HomeFile, std::deque<Read>> waiting_;
     pieces::HomeFile last_served_;

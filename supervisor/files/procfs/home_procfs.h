@@ -9,15 +9,17 @@
 
 namespace omx {
 
-class FileServer;
-struct JobSetup;
-struct JobStats;
-class KeptFiles;
-class MigrationRegistry;
-class NodeSession;
-class ProcessTable;
+struct HomeProcfsDeps {
+    const JobSetup& setup_;
+    Link& link_;
+    JobStats& stats_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    FileServer& file_server_;
+};
 
-class HomeProcfs {
+class HomeProcfs : HomeProcfsDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
@@ -28,16 +30,7 @@ public:
         std::function<bool(HomeTid)> is_elsewhere;  // In the job, but not traced by this supervisor.
     };
 
-    HomeProcfs(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table,
-               NodeSession& session, FileServer& file_server, Hooks hooks)
-        : setup_(setup),
-          link_(link),
-          stats_(stats),
-          kept_(kept),
-          table_(table),
-          session_(session),
-          file_server_(file_server),
-          hooks_(std::move(hooks)) {}
+    HomeProcfs(const HomeProcfsDeps& deps, Hooks hooks) : HomeProcfsDeps(deps), hooks_(std::move(hooks)) {}
 
     void join(MigrationRegistry&);
     bool run_on_proc(Thread&, const CallHead&, const CallOrigin&, View body, int file);
@@ -62,13 +55,6 @@ private:
     void restart_proc_call(Thread&);
     void finish_proc_call(Thread&, int64_t result);
 
-    const JobSetup& setup_;
-    Link& link_;
-    JobStats& stats_;
-    KeptFiles& kept_;
-    ProcessTable& table_;
-    NodeSession& session_;
-    FileServer& file_server_;
     Hooks hooks_;
 
     ProcTexts proc_texts_;

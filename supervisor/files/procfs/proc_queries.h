@@ -4,24 +4,27 @@
 #include <map>
 
 #include "protocol/event/alarm.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/links/group/supervisor_group.h"
 
 namespace omx {
 
-class HomeProcfs;
-class NodeSession;
-class ProcessTable;
+struct ProcQueriesDeps {
+    Loop& loop_;
+    Link& link_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    HomeProcfs& procfs_;
+};
 
-class ProcQueries {
+class ProcQueries : ProcQueriesDeps {
 public:
     // Empty: home's own file has to do, since the process has ended or its node does not answer.
     using OnText = std::function<void(std::optional<std::string>)>;
 
-    ProcQueries(Loop& loop, Link& link, SupervisorGroup& group, ProcessTable& table, NodeSession& session,
-                HomeProcfs& procfs)
-        : link_(link), group_(group), table_(table), session_(session), procfs_(procfs), next_look_(loop, [this] {
-              end_overdue();
-          }) {}
+    explicit ProcQueries(const ProcQueriesDeps& deps)
+        : ProcQueriesDeps(deps), next_look_(loop_, [this] { end_overdue(); }) {}
 
     // Returns false if home's own file is right. Otherwise `on_text` is called, perhaps at once.
     bool ask(const ProcPath&, bool is_self, OnText);
@@ -41,12 +44,6 @@ private:
     uint64_t remember(const ProcPath&, OnText);
     std::optional<std::string> compose(const ProcPath&, std::optional<std::string_view> node, bool is_self);
     void end_overdue();
-
-    Link& link_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    NodeSession& session_;
-    HomeProcfs& procfs_;
 
     std::map<uint64_t, Query> queries_;
     Alarm next_look_;

@@ -9,31 +9,24 @@
 
 namespace omx {
 
-class DeputyInjector;
-class DeputyMappings;
-class MigrationRegistry;
-class NodeSession;
-class OldCopies;
-class ProcessTable;
-class Protections;
-class SyscallServer;
+struct SignalRouterDeps {
+    Loop& loop_;
+    Link& link_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    DeputyMappings& mappings_;
+    Protections& protections_;
+    SyscallServer& syscalls_;
+};
 
-class SignalRouter {
+class SignalRouter : SignalRouterDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    SignalRouter(Loop& loop, Link& link, ProcessTable& table, DeputyInjector& injector, NodeSession& session,
-                 OldCopies& old_copies, DeputyMappings& mappings, Protections& protections, SyscallServer& syscalls)
-        : loop_(loop),
-          link_(link),
-          table_(table),
-          injector_(injector),
-          session_(session),
-          old_copies_(old_copies),
-          mappings_(mappings),
-          protections_(protections),
-          syscalls_(syscalls) {}
+    explicit SignalRouter(const SignalRouterDeps& deps) : SignalRouterDeps(deps) {}
 
     void join(MigrationRegistry&);
     void on_mask(const MaskFrame&);
@@ -69,16 +62,6 @@ private:
     bool rest_of_call(Thread&, user_regs_struct&);
     bool signal_on_its_way(const PidView& of_sender, const HomeCall&);
     void answer_interrupted(Thread&);
-
-    Loop& loop_;
-    Link& link_;
-    ProcessTable& table_;
-    DeputyInjector& injector_;
-    NodeSession& session_;
-    OldCopies& old_copies_;
-    DeputyMappings& mappings_;
-    Protections& protections_;
-    SyscallServer& syscalls_;
 
     Alarm socket_waits_look_{loop_, [this] { end_socket_waits(); }};
     std::unordered_map<HomePid, int> core_signals_;  // Sent to guests, which are to come home for their core dumps.

@@ -4,8 +4,6 @@
 
 namespace omx {
 
-class DeputyInjector;
-
 void leave_calls(DeputyProcess&);
 void leave_call(DeputyThread&);
 bool may_be_left(const DeputyThread&);

@@ -11,9 +11,6 @@
 
 namespace omx {
 
-class JobReport;
-class MigrationRegistry;
-
 class OneWayFailures {
 public:
     using Thread = DeputyThread;

@@ -11,22 +11,6 @@
 
 namespace omx {
 
-class CallGuard;
-class DelegationServer;
-class DeputyInjector;
-class DeputyMappings;
-class HomeProcfs;
-class JobReport;
-struct JobSetup;
-struct JobStats;
-class LateWrites;
-class MetadataServer;
-class NodeSession;
-class OneWayFailures;
-class ProcessTable;
-class SchedulingSync;
-class SignalRouter;
-
 using FindOurs = std::function<const std::byte*(uint64_t address)>;  // Finds a call's argument in our memory.
 enum class Sink { other, file, stream };
 
@@ -39,7 +23,26 @@ struct IncomingCall {
     bool reads_file = false;  // Its descriptor is that of a regular file.
 };
 
-class SyscallServer {
+struct SyscallServerDeps {
+    const JobSetup& setup_;
+    Link& link_;
+    JobStats& stats_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    SchedulingSync& scheduling_;
+    MetadataServer& metadata_;
+    HomeProcfs& procfs_;
+    DeputyMappings& mappings_;
+    SignalRouter& signals_;
+    DelegationServer& delegations_;
+    LateWrites& late_writes_;
+    CallGuard& guard_;
+    OneWayFailures& failures_;
+};
+
+class SyscallServer : SyscallServerDeps {
 public:
     using Thread = DeputyThread;
     struct Hooks {
@@ -49,27 +52,7 @@ public:
         std::function<std::vector<SlotOp>(DeputyProcess&)> before_address_limit;
     };
 
-    SyscallServer(const JobSetup& setup, Link& link, JobStats& stats, ProcessTable& table, DeputyInjector& injector,
-                  JobReport& report, NodeSession& session, SchedulingSync& scheduling, MetadataServer& metadata,
-                  HomeProcfs& procfs, DeputyMappings& mappings, SignalRouter& signals, DelegationServer& delegations,
-                  LateWrites& late_writes, CallGuard& guard, OneWayFailures& failures, Hooks hooks)
-        : setup_(setup),
-          link_(link),
-          stats_(stats),
-          table_(table),
-          injector_(injector),
-          report_(report),
-          session_(session),
-          scheduling_(scheduling),
-          metadata_(metadata),
-          procfs_(procfs),
-          mappings_(mappings),
-          signals_(signals),
-          delegations_(delegations),
-          late_writes_(late_writes),
-          guard_(guard),
-          failures_(failures),
-          hooks_(std::move(hooks)) {}
+    SyscallServer(const SyscallServerDeps& deps, Hooks hooks) : SyscallServerDeps(deps), hooks_(std::move(hooks)) {}
 
     void on_call(const CallOrigin&, View body);
     // Ends a thread that has no guest, if it is still there.
@@ -123,22 +106,6 @@ private:
     bool note_action(Thread&, const CallHead&, View body);
     bool may_go_on_telling(const DeputyProcess&);
 
-    const JobSetup& setup_;
-    Link& link_;
-    JobStats& stats_;
-    ProcessTable& table_;
-    DeputyInjector& injector_;
-    JobReport& report_;
-    NodeSession& session_;
-    SchedulingSync& scheduling_;
-    MetadataServer& metadata_;
-    HomeProcfs& procfs_;
-    DeputyMappings& mappings_;
-    SignalRouter& signals_;
-    DelegationServer& delegations_;
-    LateWrites& late_writes_;
-    CallGuard& guard_;
-    OneWayFailures& failures_;
     Hooks hooks_;
 
     HomeTid told_by_;  // This thread's one-way calls wait to run with its next call.

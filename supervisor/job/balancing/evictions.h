@@ -7,9 +7,6 @@
 
 namespace omx {
 
-class JobReport;
-class ProcessTable;
-
 class Evictions {
 public:
     Evictions(Loop& loop, ProcessTable& table, JobReport& report)

@@ -10,33 +10,27 @@
 
 namespace omx {
 
-class Detacher;
-struct JobSetup;
-class MigrationRegistry;
-class NodeSession;
-class ProcessTable;
-class Residents;
-class Tasks;
+struct GroupRoleDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    SupervisorGroup& group_;
+    const Tasks& tasks_;
+    Residents& residents_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    Detacher& detacher_;
+};
 
-class GroupRole {
+class GroupRole : GroupRoleDeps {
 public:
     struct Hooks {
         // Whether a migration or a command still needs the link.
         std::function<bool()> is_link_busy;
         std::function<void()> close_link;
     };
-    GroupRole(const JobSetup& setup, Loop& loop, Link& link, SupervisorGroup& group, const Tasks& tasks,
-              Residents& residents, ProcessTable& table, NodeSession& session, Detacher& detacher, Hooks hooks)
-        : setup_(setup),
-          link_(link),
-          group_(group),
-          tasks_(tasks),
-          residents_(residents),
-          table_(table),
-          session_(session),
-          detacher_(detacher),
-          hooks_(std::move(hooks)),
-          next_look_(loop, [] {}) {}
+    GroupRole(const GroupRoleDeps& deps, Hooks hooks)
+        : GroupRoleDeps(deps), hooks_(std::move(hooks)), next_look_(loop_, [] {}) {}
 
     void join(MigrationRegistry&);
     // In each turn of the loop. False: the supervisor can exit.
@@ -67,14 +61,6 @@ private:
     void measure_link(SupervisorRow&);
     void close_idle_link();
 
-    const JobSetup& setup_;
-    Link& link_;
-    SupervisorGroup& group_;
-    const Tasks& tasks_;
-    Residents& residents_;
-    ProcessTable& table_;
-    NodeSession& session_;
-    Detacher& detacher_;
     Hooks hooks_;
 
     bool has_described_node_ = false;

@@ -2,49 +2,35 @@
 #pragma once
 #include <vector>
 
+#include "supervisor/base/options/components.h"
 #include "supervisor/job/balancing/balancer_client.h"
 
 namespace omx {
 
-class Control;
 struct DeputyProcess;
-class Detacher;
-class Dispatcher;
-class Evictions;
-class ExposureWatch;
-class GroupRole;
-struct JobSetup;
-struct JobStats;
-class MigrationRegistry;
-class MoveOrders;
-class NodeSession;
-class OutgoingMigration;
-class JobPolicy;
-class ProcessTable;
-class Tasks;
 
-class JobBalancing {
+struct JobBalancingDeps {
+    JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    Control& control_;
+    JobStats& stats_;
+    Tasks& tasks_;
+    ProcessTable& table_;
+    JobPolicy& policy_;
+    NodeSession& session_;
+    Detacher& detacher_;
+    OutgoingMigration& outgoing_;
+    Evictions& evictions_;
+    GroupRole& role_;
+    MoveOrders& orders_;
+    Dispatcher& dispatcher_;
+    const ExposureWatch& exposures_;
+};
+
+class JobBalancing : JobBalancingDeps {
 public:
-    JobBalancing(JobSetup& setup, Loop& loop, Link& link, Control& control, JobStats& stats, Tasks& tasks,
-                 ProcessTable& table, JobPolicy& policy, NodeSession& session, Detacher& detacher,
-                 OutgoingMigration& outgoing, Evictions& evictions, GroupRole& role, MoveOrders& orders,
-                 Dispatcher& dispatcher, const ExposureWatch& exposures)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          control_(control),
-          stats_(stats),
-          tasks_(tasks),
-          table_(table),
-          policy_(policy),
-          session_(session),
-          detacher_(detacher),
-          outgoing_(outgoing),
-          evictions_(evictions),
-          role_(role),
-          orders_(orders),
-          dispatcher_(dispatcher),
-          exposures_(exposures) {}
+    explicit JobBalancing(const JobBalancingDeps& deps) : JobBalancingDeps(deps) {}
 
     void join(MigrationRegistry&);
     // It does nothing the second time.
@@ -67,23 +53,6 @@ private:
     [[nodiscard]] std::string node_as_numbers() const;
     [[nodiscard]] uint64_t call_bytes() const;
     void on_proposal(const Proposal&);
-
-    JobSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    Control& control_;
-    JobStats& stats_;
-    Tasks& tasks_;
-    ProcessTable& table_;
-    JobPolicy& policy_;
-    NodeSession& session_;
-    Detacher& detacher_;
-    OutgoingMigration& outgoing_;
-    Evictions& evictions_;
-    GroupRole& role_;
-    MoveOrders& orders_;
-    Dispatcher& dispatcher_;
-    const ExposureWatch& exposures_;
 
     std::unique_ptr<BalancerClient> balancer_;
 };

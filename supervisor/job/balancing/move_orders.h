@@ -9,18 +9,6 @@
 
 namespace omx {
 
-class Control;
-class Detacher;
-class GroupRole;
-class Handovers;
-class IncomingMigration;
-struct JobSetup;
-class MigrationRequests;
-class NodeSession;
-class OutgoingMigration;
-class ProcessTable;
-class SupervisorGroup;
-
 // Either `proposal` or `command` is set.
 struct MoveOrder {
     HomePid pid;
@@ -29,29 +17,30 @@ struct MoveOrder {
     uint64_t command = 0;   // The client of the control socket, which asks the next supervisor for the move itself.
 };
 
-class MoveOrders {
+struct MoveOrdersDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Control& control_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    MigrationRequests& requests_;
+    Handovers& handovers_;
+    Detacher& detacher_;
+    OutgoingMigration& outgoing_;
+    IncomingMigration& incoming_;
+    GroupRole& role_;
+};
+
+class MoveOrders : MoveOrdersDeps {
 public:
     using Process = DeputyProcess;
     struct Hooks {
         std::function<void(uint64_t client, const AskFrame&)> ask;
         std::function<void(const MoveOutcome&)> tell_balancer;
     };
-    MoveOrders(const JobSetup& setup, Loop& loop, Control& control, SupervisorGroup& group, ProcessTable& table,
-               NodeSession& session, MigrationRequests& requests, Handovers& handovers, Detacher& detacher,
-               OutgoingMigration& outgoing, IncomingMigration& incoming, GroupRole& role, Hooks hooks)
-        : setup_(setup),
-          control_(control),
-          group_(group),
-          table_(table),
-          session_(session),
-          requests_(requests),
-          handovers_(handovers),
-          detacher_(detacher),
-          outgoing_(outgoing),
-          incoming_(incoming),
-          role_(role),
-          hooks_(std::move(hooks)),
-          next_look_(loop, [] {}) {}
+    MoveOrders(const MoveOrdersDeps& deps, Hooks hooks)
+        : MoveOrdersDeps(deps), hooks_(std::move(hooks)), next_look_(loop_, [] {}) {}
 
     void start(const MoveOrder&);
     // Only an order that has not begun to move its process ends. Returns whether there was one.
@@ -95,17 +84,6 @@ private:
     bool settle(HomePid, const Awaited&);
     void return_to_leader();
 
-    const JobSetup& setup_;
-    Control& control_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    NodeSession& session_;
-    MigrationRequests& requests_;
-    Handovers& handovers_;
-    Detacher& detacher_;
-    OutgoingMigration& outgoing_;
-    IncomingMigration& incoming_;
-    GroupRole& role_;
     Hooks hooks_;
 
     std::map<HomePid, Running> orders_;

@@ -8,30 +8,23 @@
 
 namespace omx {
 
-class GroupRole;
-struct JobSetup;
-struct JobStats;
-class MigrationRegistry;
-class MoveOrders;
-class OutgoingMigration;
-class ProcessTable;
-class ProcQueries;
+struct ReturnTripsDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    const JobStats& stats_;
+    ProcessTable& table_;
+    ProcQueries& queries_;
+    OutgoingMigration& outgoing_;
+    GroupRole& role_;
+    MoveOrders& orders_;
+};
 
-class ReturnTrips {
+class ReturnTrips : ReturnTripsDeps {
 public:
     using Process = DeputyProcess;
 
-    ReturnTrips(const JobSetup& setup, Loop& loop, Link& link, const JobStats& stats, ProcessTable& table,
-                ProcQueries& queries, OutgoingMigration& outgoing, GroupRole& role, MoveOrders& orders)
-        : setup_(setup),
-          link_(link),
-          stats_(stats),
-          table_(table),
-          queries_(queries),
-          outgoing_(outgoing),
-          role_(role),
-          orders_(orders),
-          next_poll_(loop, [this] { poll(); }) {}
+    explicit ReturnTrips(const ReturnTripsDeps& deps) : ReturnTripsDeps(deps), next_poll_(loop_, [this] { poll(); }) {}
 
     void join(MigrationRegistry&);
     // The child would have begun on the node if its parent had stayed there.
@@ -57,15 +50,6 @@ private:
     void send_if_due(Process&);
     void sample_if_due(const Process&);
     void on_sample(HomePid, const std::optional<std::string>& stat);
-
-    const JobSetup& setup_;
-    Link& link_;
-    const JobStats& stats_;
-    ProcessTable& table_;
-    ProcQueries& queries_;
-    OutgoingMigration& outgoing_;
-    GroupRole& role_;
-    MoveOrders& orders_;
 
     std::map<HomePid, Trip> trips_;
     Alarm next_poll_;

@@ -53,16 +53,9 @@ void add_summary(JobRecord& job, const JobSummary& summary) {
     if (job.machine_count) job.summary = summary.lines(summary.began() + static_cast<double>(job.elapsed_ms) / 1000);
 }
 
-JobAccount::JobAccount(const JobSetup& setup, Control& control, ProcessTable& table, JobReport& report,
-                       JobPolicy& policy, StayLog& stays, std::function<bool(HomePid)> is_waiting)
-    : setup_(setup),
-      control_(control),
-      table_(table),
-      report_(report),
-      policy_(policy),
-      stays_(stays),
-      is_waiting_(std::move(is_waiting)) {
-    if (setup.founds_job) command_ = open_pidfd(setup.identity.pid.value);
+JobAccount::JobAccount(const JobAccountDeps& deps, std::function<bool(HomePid)> is_waiting)
+    : JobAccountDeps(deps), is_waiting_(std::move(is_waiting)) {
+    if (setup_.founds_job) command_ = open_pidfd(setup_.identity.pid.value);
 }
 
 // An example is the `tee` of `omxsup run ... > >(tee log)`, which the job's SIGTERM handlers may still need.

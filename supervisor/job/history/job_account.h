@@ -4,26 +4,29 @@
 #include <functional>
 
 #include "protocol/base/unique_fd.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/job/history/job_record.h"
 #include "supervisor/links/control/job_status.h"
 
 namespace omx {
 
-class Control;
-class JobPolicy;
-class JobReport;
-struct JobSetup;
 class JobSummary;
-class ProcessTable;
-class StayLog;
 
 // Fills in a record's CPU time, machines and summary.
 void add_summary(JobRecord&, const JobSummary&);
 
-class JobAccount {
+struct JobAccountDeps {
+    const JobSetup& setup_;
+    Control& control_;
+    ProcessTable& table_;
+    JobReport& report_;
+    JobPolicy& policy_;
+    StayLog& stays_;
+};
+
+class JobAccount : JobAccountDeps {
 public:
-    JobAccount(const JobSetup& setup, Control& control, ProcessTable& table, JobReport& report, JobPolicy& policy,
-               StayLog& stays, std::function<bool(HomePid)> is_waiting);
+    JobAccount(const JobAccountDeps&, std::function<bool(HomePid)> is_waiting);
 
     // Before the job begins.
     void note_older_children();
@@ -33,12 +36,6 @@ public:
     void record();
 
 private:
-    const JobSetup& setup_;
-    Control& control_;
-    ProcessTable& table_;
-    JobReport& report_;
-    JobPolicy& policy_;
-    StayLog& stays_;
     std::function<bool(HomePid)> is_waiting_;
 
     UniqueFd command_;

@@ -52,7 +52,7 @@ Result<std::optional<JobRecord>> read_record(const std::filesystem::path& path) 
     auto size = pread(file.get(), text.data(), text.size(), 0);
     if (size < 0) return fail_errno("cannot be read");
     auto job = OMX_VALUE(parse_job_record(std::string_view(text).substr(0, static_cast<size_t>(size))));
-    return std::move(job);
+    return job;
 }
 
 }  // namespace

@@ -42,16 +42,8 @@ bool ends_its_process(const DeputyThread& t) {
 
 }  // namespace
 
-StayLog::StayLog(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table, JobReport& report,
-                 JobPolicy& policy, ProcQueries& queries)
-    : setup_(setup),
-      loop_(loop),
-      group_(group),
-      table_(table),
-      report_(report),
-      policy_(policy),
-      queries_(queries),
-      summary_(monotonic_seconds(), setup.timeline_file.valid()) {}
+StayLog::StayLog(const StayLogDeps& deps)
+    : StayLogDeps(deps), summary_(monotonic_seconds(), setup_.timeline_file.valid()) {}
 
 void StayLog::join(MigrationRegistry& registry) {
     auto resume = [this](Process& p, Resumption how) {

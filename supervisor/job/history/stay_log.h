@@ -10,21 +10,23 @@
 
 namespace omx {
 
-class JobPolicy;
-class JobReport;
-struct JobSetup;
 struct JobStatus;
-class MigrationRegistry;
-class ProcQueries;
-class ProcessTable;
-class SupervisorGroup;
 
-class StayLog {
+struct StayLogDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    JobReport& report_;
+    JobPolicy& policy_;
+    ProcQueries& queries_;
+};
+
+class StayLog : StayLogDeps {
 public:
     using Process = DeputyProcess;
 
-    StayLog(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table, JobReport& report,
-            JobPolicy& policy, ProcQueries& queries);
+    explicit StayLog(const StayLogDeps&);
 
     void join(MigrationRegistry&);
     // The process is new here, or has a new program.
@@ -54,14 +56,6 @@ private:
     void ask_balancer();
     void ask_node();
     void ask_for_peak(HomePid);
-
-    const JobSetup& setup_;
-    Loop& loop_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    JobReport& report_;
-    JobPolicy& policy_;
-    ProcQueries& queries_;
 
     std::unordered_map<HomePid, Stay> open_;         // Until a stay ends, it has the counts from before it.
     std::unordered_map<HomePid, int> votes_;         // By how many answers the reason of an open stay leads.

@@ -8,57 +8,38 @@
 
 namespace omx {
 
-class CheckpointPlanner;
-class Control;
-class Detacher;
-class HomeProcfs;
-class IncomingMigration;
-class JobBalancing;
-struct JobSetup;
-class MigrationRequests;
-class MoveOrders;
-class NodeSession;
-class OutgoingMigration;
-class JobPolicy;
-class ProcessTable;
-class Protections;
-class RelaySource;
-class Residents;
-class SupervisorGroup;
-
 struct Listed {
     uint64_t client;
     PlacedFrame placed;
 };
 
-class ControlServer {
+struct ControlServerDeps {
+    const JobSetup& setup_;
+    Link& link_;
+    Control& control_;
+    SupervisorGroup& group_;
+    Residents& residents_;
+    ProcessTable& table_;
+    JobPolicy& policy_;
+    NodeSession& session_;
+    MigrationRequests& requests_;
+    HomeProcfs& procfs_;
+    Protections& protections_;
+    Detacher& detacher_;
+    OutgoingMigration& outgoing_;
+    IncomingMigration& incoming_;
+    RelaySource& relay_;
+    CheckpointPlanner& planner_;
+    JobBalancing& balancing_;
+    MoveOrders& orders_;
+};
+
+class ControlServer : ControlServerDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    ControlServer(const JobSetup& setup, Link& link, Control& control, SupervisorGroup& group, Residents& residents,
-                  ProcessTable& table, JobPolicy& policy, NodeSession& session, MigrationRequests& requests,
-                  HomeProcfs& procfs, Protections& protections, Detacher& detacher, OutgoingMigration& outgoing,
-                  IncomingMigration& incoming, RelaySource& relay, CheckpointPlanner& planner, JobBalancing& balancing,
-                  MoveOrders& orders)
-        : setup_(setup),
-          link_(link),
-          control_(control),
-          group_(group),
-          residents_(residents),
-          table_(table),
-          policy_(policy),
-          session_(session),
-          requests_(requests),
-          procfs_(procfs),
-          protections_(protections),
-          detacher_(detacher),
-          outgoing_(outgoing),
-          incoming_(incoming),
-          relay_(relay),
-          planner_(planner),
-          balancing_(balancing),
-          orders_(orders) {}
+    explicit ControlServer(const ControlServerDeps& deps) : ControlServerDeps(deps) {}
 
     void on_ask(uint64_t client, const AskFrame&);
     void on_library(int socket, std::string_view request);
@@ -79,25 +60,6 @@ private:
     void tell_one(uint64_t client, PlacedFrame, std::optional<std::string_view> use_there);
     void answer_at_once(uint64_t client, const AskFrame&);
     MovedFrame how_far(const Asker&);
-
-    const JobSetup& setup_;
-    Link& link_;
-    Control& control_;
-    SupervisorGroup& group_;
-    Residents& residents_;
-    ProcessTable& table_;
-    JobPolicy& policy_;
-    NodeSession& session_;
-    MigrationRequests& requests_;
-    HomeProcfs& procfs_;
-    Protections& protections_;
-    Detacher& detacher_;
-    OutgoingMigration& outgoing_;
-    IncomingMigration& incoming_;
-    RelaySource& relay_;
-    CheckpointPlanner& planner_;
-    JobBalancing& balancing_;
-    MoveOrders& orders_;
 
     std::map<uint64_t, Listed> listed_;  // By the id of the query for its usage on the node.
 };

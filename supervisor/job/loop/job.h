@@ -135,9 +135,9 @@ private:
     // Components refer to later ones, so no constructor may call another component.
     ProcessTable table_{};
     DeputyInjector injector_{table_, {std::bind_front(&ProcessDriver::on_status, &driver_)}};
-    JobReport report_{setup_, link_, stats_, group_, table_};
-    JobPolicy policy_{setup_, loop_, table_, injector_, report_};
-    NodeSession session_{setup_, loop_, link_, table_, report_,
+    JobReport report_{{setup_, link_, stats_, group_, table_}};
+    JobPolicy policy_{{setup_, loop_, table_, injector_, report_}};
+    NodeSession session_{{setup_, loop_, link_, table_, report_},
         {.hear_link = std::bind_front(&Job::hear_link, this),
          .on_silence = [this] {
              outgoing_.on_silence();
@@ -145,29 +145,29 @@ private:
          },
          .can_recover = std::bind_front(&Protections::covers_all, &protections_)}};
     OldCopies old_copies_{link_, session_};
-    SchedulingSync scheduling_{loop_, link_, kept_, table_, session_, old_copies_,
+    SchedulingSync scheduling_{{loop_, link_, kept_, table_, session_, old_copies_},
         {.ask_what_is_mapped = std::bind_front(&FileServer::ask_what_is_mapped, &file_server_)}};
     MigrationRequests requests_{};
-    FileServer file_server_{link_, stats_, kept_, table_, session_, setup_.limits.files};
-    MetadataServer metadata_{setup_, loop_, link_, stats_, kept_, table_, session_, file_server_,
+    FileServer file_server_{{link_, stats_, kept_, table_, session_}, setup_.limits.files};
+    MetadataServer metadata_{{setup_, loop_, link_, stats_, kept_, table_, session_, file_server_},
         std::bind_front(&Protections::note_input, &protections_)};
-    HomeProcfs procfs_{setup_, link_, stats_, kept_, table_, session_, file_server_,
+    HomeProcfs procfs_{{setup_, link_, stats_, kept_, table_, session_, file_server_},
         {.reply = std::bind_front(&SyscallServer::reply, &syscalls_),
          .ask_elsewhere = [this](const ProcPath& path, auto on_text) { return proc_queries_.ask(path, false, std::move(on_text)); },
          .is_elsewhere = [this](HomeTid tid) { return group_.supervisor_of(tid) || residents_.has(HomePid(tid.value)); }}};
-    ProcQueries proc_queries_{loop_, link_, group_, table_, session_, procfs_};
+    ProcQueries proc_queries_{{loop_, link_, group_, table_, session_, procfs_}};
     LibuvUsers libuv_users_;
-    UsageWatch usage_{link_, group_, table_, injector_, session_, procfs_, proc_queries_};
+    UsageWatch usage_{{link_, group_, table_, injector_, session_, procfs_, proc_queries_}};
     LateWrites late_writes_{loop_, table_, report_, std::bind_front(&Job::on_frame, this)};
-    DelegationServer delegations_{setup_, loop_, link_, stats_, shared_, kept_, late_writes_.output(), table_, session_,
-        late_writes_,
+    DelegationServer delegations_{{setup_, loop_, link_, stats_, shared_, kept_, late_writes_.output(), table_, session_,
+        late_writes_},
         {.finish_one_way_calls = [this] { syscalls_.see_to_told(); },
          .around_call = std::bind_front(&CallGuard::around_delegated, &guard_),
          .allows_writes = std::bind_front(&CallGuard::allows_delegated_writes, &guard_)}};
     LargeMappings large_mappings_{link_, shared_};
-    CopyGuard copy_guard_{setup_, loop_, link_, kept_, table_};
+    CopyGuard copy_guard_{{setup_, loop_, link_, kept_, table_}};
     FileRecalls recalls_{loop_, link_, shared_};
-    DeputyMappings mappings_{setup_, loop_, link_, shared_, kept_, table_, injector_, session_, file_server_,
+    DeputyMappings mappings_{{setup_, loop_, link_, shared_, kept_, table_, injector_, session_, file_server_},
         {.answer_without_deputy = std::bind_front(&SyscallServer::answer_without_deputy, &syscalls_),
          .collect = std::bind_front(&SyscallServer::collect, &syscalls_),
          .reply = std::bind_front(&SyscallServer::reply, &syscalls_)}};
@@ -176,105 +176,105 @@ private:
     InheritedPages inherited_{loop_, table_};
     FamilyStores family_stores_{group_};
     MpiPrograms mpi_{wide_, report_};
-    Protections protections_{setup_, loop_, table_, family_stores_, policy_, late_writes_,
+    Protections protections_{{setup_, loop_, table_, family_stores_, policy_, late_writes_},
         {.on_schedule_change = [this] { planner_.on_schedule_change(), reporter_.wake(), exposures_.wake(); },
          .run_one_way_call = [this](View call) { syscalls_.on_call({}, call); }}};
     CallGuard guard_{setup_, table_, protections_,
         {.checkpoint_first = std::bind_front(&CheckpointPlanner::checkpoint_first, &planner_),
          .on_schedule_change = std::bind_front(&CheckpointPlanner::on_schedule_change, &planner_),
          .borrow_for_late_writes = std::bind_front(&DelegationServer::borrow_for_late_writes, &delegations_)}};
-    PieceSender pieces_{link_, stats_, session_, file_server_, delegations_};
+    PieceSender pieces_{{link_, stats_, session_, file_server_, delegations_}};
     OneWayFailures one_way_failures_{report_};
-    SyscallServer syscalls_{setup_, link_, stats_, table_, injector_, report_, session_,
-        scheduling_, metadata_, procfs_, mappings_, signals_, delegations_, late_writes_, guard_, one_way_failures_,
+    SyscallServer syscalls_{{setup_, link_, stats_, table_, injector_, report_, session_,
+        scheduling_, metadata_, procfs_, mappings_, signals_, delegations_, late_writes_, guard_, one_way_failures_},
         {.hear_group = [this] { group_.hear(); },
          .keeps_pages_under_limit = std::bind_front(&InheritedPages::are_under_limit, &inherited_),
          .before_address_limit = [this](DeputyProcess& p) { return first_checkpoints_.finish(p), inherited_.give_up(p); }}};
-    SignalRouter signals_{loop_, link_, table_, injector_, session_, old_copies_, mappings_, protections_,
-        syscalls_};
-    Lifecycle lifecycle_{setup_, link_, table_, registry_, injector_, report_, old_copies_, syscalls_, signals_,
-        termination_, detacher_, outgoing_, restorer_,
+    SignalRouter signals_{{loop_, link_, table_, injector_, session_, old_copies_, mappings_, protections_,
+        syscalls_}};
+    Lifecycle lifecycle_{{setup_, link_, table_, registry_, injector_, report_, old_copies_, syscalls_, signals_,
+        termination_, detacher_, outgoing_, restorer_},
         std::bind_front(&Job::on_fork_at_home, this)};
-    ProgramStart programs_{setup_, link_, stats_, table_, registry_, policy_, injector_, session_, old_copies_,
+    ProgramStart programs_{{setup_, link_, stats_, table_, registry_, policy_, injector_, session_, old_copies_,
         file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_, wide_, escapes_,
-        first_checkpoints_, mpi_, std::bind_front(&Job::on_exec, this)};
-    Losses losses_{setup_, group_, residents_, table_, report_, policy_};
-    SupervisorDeaths deaths_{setup_, loop_, group_, table_, report_, losses_};
-    Termination termination_{setup_, link_, control_, stats_, residents_, shared_, table_, registry_, injector_,
+        first_checkpoints_, mpi_}, std::bind_front(&Job::on_exec, this)};
+    Losses losses_{{setup_, group_, residents_, table_, report_, policy_}};
+    SupervisorDeaths deaths_{{setup_, loop_, group_, table_, report_, losses_}};
+    Termination termination_{{setup_, link_, control_, stats_, residents_, shared_, table_, registry_, injector_,
         report_, session_, old_copies_, requests_, protections_, signals_, detacher_, outgoing_, restorer_, recovery_,
-        losses_,
+        losses_},
         {.has_balancer = std::bind_front(&JobBalancing::has_balancer, &balancing_),
          .placed = std::bind_front(&ControlServer::placed, &control_server_),
          .revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_),
          .on_guest_ended = std::bind_front(&UsageWatch::on_exit, &usage_)}};
-    DeferredStops deferred_stops_{table_, kept_, file_server_.lookups(), policy_, mpi_,
+    DeferredStops deferred_stops_{{table_, kept_, file_server_.lookups(), policy_, mpi_},
         std::bind_front(&ProcessDriver::on_status, &driver_)};
-    DeputyStops stops_{link_, table_, injector_, report_, session_, old_copies_, syscalls_,
-        signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, termination_,
+    DeputyStops stops_{{link_, table_, injector_, report_, session_, old_copies_, syscalls_,
+        signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, termination_},
         {.on_thread_ending = std::bind_front(&Job::on_thread_ending, this),
          .freezes = [this](DeputyThread& t, int status) { return dispatcher_.holds_again(*t.process) || freezer_.on_event_stop(t, status); },
          .holds_back = std::bind_front(&AutomaticSaves::holds_back, &saves_)}};
-    Detacher detacher_{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
-        procfs_, termination_, outgoing_,
+    Detacher detacher_{{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
+        procfs_, termination_, outgoing_},
         {.tell_askers = std::bind_front(&ControlServer::tell_askers, &control_server_),
          .on_program_at_home = std::bind_front(&Job::on_program_at_home, this),
          .hold_for_shared_files = std::bind_front(&FileRecalls::hold, &recalls_)}};
-    Handovers handovers_{loop_, group_, table_, registry_, injector_, report_, termination_, usage_};
-    ExecPlacement placement_{setup_, loop_, link_, group_, table_, session_, programs_, handovers_, detacher_, outgoing_,
+    Handovers handovers_{{loop_, group_, table_, registry_, injector_, report_, termination_, usage_}};
+    ExecPlacement placement_{{setup_, loop_, link_, group_, table_, session_, programs_, handovers_, detacher_, outgoing_},
         {.keeps_guest = std::bind_front(&Dispatcher::keeps_guest, &dispatcher_),
          .choose = std::bind_front(&Dispatcher::choose, &dispatcher_)}};
-    DeferredWork deferred_{loop_, table_, injector_, session_, syscalls_, signals_, incoming_};
-    OutgoingMigration outgoing_{setup_, link_, stats_, kept_, table_, inherited_, registry_, policy_, injector_, session_,
+    DeferredWork deferred_{{loop_, table_, injector_, session_, syscalls_, signals_, incoming_}};
+    OutgoingMigration outgoing_{{setup_, link_, stats_, kept_, table_, inherited_, registry_, policy_, injector_, session_,
         old_copies_, requests_, file_server_, mappings_, syscalls_, signals_, detacher_,
-        restorer_, first_checkpoints_};
-    IncomingMigration incoming_{setup_, loop_, link_, stats_, shared_, kept_, table_, inherited_, registry_, injector_,
+        restorer_, first_checkpoints_}};
+    IncomingMigration incoming_{{setup_, loop_, link_, stats_, shared_, kept_, table_, inherited_, registry_, injector_,
         report_, session_, old_copies_, file_server_, protections_, syscalls_, signals_,
-        restorer_, recovery_};
-    ThreadRestorer restorer_{recalls_, late_writes_.output(), table_, registry_, injector_, requests_, syscalls_,
-        detacher_, incoming_};
-    DeputyHandovers deputy_handovers_{loop_, group_, table_, registry_, injector_, report_, session_, termination_,
+        restorer_, recovery_}};
+    ThreadRestorer restorer_{{recalls_, late_writes_.output(), table_, registry_, injector_, requests_, syscalls_,
+        detacher_, incoming_}};
+    DeputyHandovers deputy_handovers_{{loop_, group_, table_, registry_, injector_, report_, session_, termination_},
         {.on_frame = std::bind_front(&Job::on_frame, this)}};
-    RelaySource relay_{setup_, loop_, link_, group_, stats_, shared_, kept_, table_, policy_, injector_, session_,
-        requests_, file_server_, protections_, detacher_, incoming_, recovery_, deputy_handovers_};
-    RelayTarget arrivals_{setup_, loop_, link_, kept_, table_, registry_, session_, old_copies_, file_server_,
-        syscalls_, signals_, termination_, deputy_handovers_,
+    RelaySource relay_{{setup_, loop_, link_, group_, stats_, shared_, kept_, table_, policy_, injector_, session_,
+        requests_, file_server_, protections_, detacher_, incoming_, recovery_, deputy_handovers_}};
+    RelayTarget arrivals_{{setup_, loop_, link_, kept_, table_, registry_, session_, old_copies_, file_server_,
+        syscalls_, signals_, termination_, deputy_handovers_},
         {.takes_guests = std::bind_front(&GroupRole::is_open, &role_)}};
-    ProcessDriver driver_{link_, table_, session_, old_copies_, delegations_, syscalls_, signals_, lifecycle_, termination_, deferred_stops_,
+    ProcessDriver driver_{{link_, table_, session_, old_copies_, delegations_, syscalls_, signals_, lifecycle_, termination_, deferred_stops_,
         stops_, detacher_, placement_, deferred_, outgoing_, incoming_, restorer_, checkpointer_,
-        relay_};
-    FirstCheckpoints first_checkpoints_{setup_, link_, kept_, shared_, table_, protections_};
-    Checkpointer checkpointer_{setup_, link_, control_, kept_, shared_, table_, session_, protections_, syscalls_, incoming_};
-    CheckpointPlanner planner_{setup_, loop_, link_, table_, report_, session_, protections_, first_checkpoints_,
-        checkpointer_};
-    Recovery recovery_{setup_, table_, inherited_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,
-        termination_, incoming_,
+        relay_}};
+    FirstCheckpoints first_checkpoints_{{setup_, link_, kept_, shared_, table_, protections_}};
+    Checkpointer checkpointer_{{link_, control_, kept_, shared_, table_, session_, protections_, syscalls_, incoming_}};
+    CheckpointPlanner planner_{{setup_, loop_, link_, table_, report_, session_, protections_, first_checkpoints_,
+        checkpointer_}};
+    Recovery recovery_{{setup_, table_, inherited_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,
+        termination_, incoming_},
         [this](const std::string& line) { report_.say_for_job(line), report_.note({JobEvent::Kind::recovered}); }};
     ProtectionReporter reporter_{setup_, loop_, protections_};
-    ExposureWatch exposures_{setup_, loop_, group_, table_, report_, proc_queries_, protections_, exposure_thresholds()};
-    ControlServer control_server_{setup_, link_, control_, group_, residents_, table_, policy_, session_, requests_,
-        procfs_, protections_, detacher_, outgoing_, incoming_, relay_, planner_, balancing_, orders_};
+    ExposureWatch exposures_{{setup_, loop_, group_, table_, report_, proc_queries_, protections_}, exposure_thresholds()};
+    ControlServer control_server_{{setup_, link_, control_, group_, residents_, table_, policy_, session_, requests_,
+        procfs_, protections_, detacher_, outgoing_, incoming_, relay_, planner_, balancing_, orders_}};
     Evictions evictions_{loop_, table_, report_};
     NodeSupervisors supervisors_{setup_, group_, policy_};
-    GroupRole role_{setup_, loop_, link_, group_, tasks_, residents_, table_, session_, detacher_,
+    GroupRole role_{{setup_, loop_, link_, group_, tasks_, residents_, table_, session_, detacher_},
         {.is_link_busy = [this] { return relay_.is_busy() || arrivals_.is_busy() || old_copies_.has_old_copies() ||
                                          !requests_.requests().empty() || table_.keeps_all_at_home(); },
          .close_link = std::bind_front(&Job::close_link, this)}};
-    MoveOrders orders_{setup_, loop_, control_, group_, table_, session_, requests_, handovers_, detacher_, outgoing_,
-        incoming_, role_,
+    MoveOrders orders_{{setup_, loop_, control_, group_, table_, session_, requests_, handovers_, detacher_, outgoing_,
+        incoming_, role_},
         {.ask = std::bind_front(&ControlServer::on_ask, &control_server_),
          .tell_balancer = std::bind_front(&JobBalancing::tell_balancer, &balancing_)}};
-    ReturnTrips return_trips_{setup_, loop_, link_, stats_, table_, proc_queries_, outgoing_, role_, orders_};
-    StayLog stays_{setup_, loop_, group_, table_, report_, policy_, proc_queries_};
-    JobAccount account_{setup_, control_, table_, report_, policy_, stays_,
+    ReturnTrips return_trips_{{setup_, loop_, link_, stats_, table_, proc_queries_, outgoing_, role_, orders_}};
+    StayLog stays_{{setup_, loop_, group_, table_, report_, policy_, proc_queries_}};
+    JobAccount account_{{setup_, control_, table_, report_, policy_, stays_},
         std::bind_front(&Dispatcher::holds, &dispatcher_)};
-    TaskStarts starts_{setup_, loop_, group_, tasks_, table_, report_, handovers_, supervisors_, orders_, placement_, stays_,
+    TaskStarts starts_{{setup_, loop_, group_, tasks_, table_, report_, handovers_, supervisors_, orders_, placement_, stays_},
         std::bind_front(&Dispatcher::renew_forecasts, &dispatcher_)};
-    Dispatcher dispatcher_{setup_, group_, tasks_, table_, policy_, role_, starts_};
-    JobBalancing balancing_{setup_, loop_, link_, control_, stats_, tasks_, table_, policy_, session_, detacher_, outgoing_,
-        evictions_, role_, orders_, dispatcher_, exposures_};
-    AutomaticSaves saves_{setup_, loop_, link_, group_, table_, report_, session_, proc_queries_,
+    Dispatcher dispatcher_{{setup_, group_, tasks_, table_, policy_, role_, starts_}};
+    JobBalancing balancing_{{setup_, loop_, link_, control_, stats_, tasks_, table_, policy_, session_, detacher_, outgoing_,
+        evictions_, role_, orders_, dispatcher_, exposures_}};
+    AutomaticSaves saves_{{setup_, loop_, link_, group_, table_, report_, session_, proc_queries_},
         std::bind_front(&Job::end_supervisors, this)};
-    JobFreezer freezer_{setup_, loop_, control_, group_, table_, injector_, report_, outgoing_, saves_,
+    JobFreezer freezer_{{setup_, loop_, control_, group_, table_, injector_, report_, outgoing_, saves_},
         {.queue_standing_of = std::bind_front(&Dispatcher::standing_of, &dispatcher_),
          .end_supervisor = std::bind_front(&Job::end_supervisors, this)}};
 };

@@ -1,23 +1,28 @@
 // Follows the tasks of a balanced job, and finds out what each new one needs. Each supervisor follows its own tasks,
 // and the leader asks for their places. It owns the forecasts, and may call every component.
 #pragma once
+#include "supervisor/base/options/components.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/job/placement/forecasts.h"
 #include "supervisor/job/placement/task_starts.h"
 
 namespace omx {
 
-class GroupRole;
-class JobPolicy;
-class MigrationRegistry;
+struct DispatcherDeps {
+    const JobSetup& setup_;
+    SupervisorGroup& group_;
+    Tasks& tasks_;
+    ProcessTable& table_;
+    JobPolicy& policy_;
+    GroupRole& role_;
+    TaskStarts& starts_;
+};
 
-class Dispatcher {
+class Dispatcher : DispatcherDeps {
 public:
     using Process = DeputyProcess;
 
-    Dispatcher(const JobSetup& setup, SupervisorGroup& group, Tasks& tasks, ProcessTable& table, JobPolicy& policy,
-               GroupRole& role, TaskStarts& starts)
-        : setup_(setup), group_(group), tasks_(tasks), table_(table), policy_(policy), role_(role), starts_(starts) {}
+    explicit Dispatcher(const DispatcherDeps& deps) : DispatcherDeps(deps) {}
 
     void join(MigrationRegistry&);
     // The child is at its first stop. Returns true if it is held there.
@@ -50,14 +55,6 @@ private:
     std::optional<TaskRequest> request_for(Process&);
     bool enqueue(Process&);
     bool enqueue_again(Process&, bool has_begun);
-
-    const JobSetup& setup_;
-    SupervisorGroup& group_;
-    Tasks& tasks_;
-    ProcessTable& table_;
-    JobPolicy& policy_;
-    GroupRole& role_;
-    TaskStarts& starts_;
 
     Forecasts forecasts_{forecast_file()};
     std::set<uint64_t> kinds_;   // Of the unknown tasks that have begun.

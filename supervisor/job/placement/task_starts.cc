@@ -44,22 +44,12 @@ bool is_claimed(const DeputyProcess& p) {
 
 }  // namespace
 
-TaskStarts::TaskStarts(const JobSetup& setup, Loop& loop, SupervisorGroup& group, const Tasks& tasks,
-                       ProcessTable& table, JobReport& report, Handovers& handovers, NodeSupervisors& supervisors,
-                       MoveOrders& orders, ExecPlacement& placement, StayLog& stays, Loop::Handler on_look)
-    : group_(group),
-      tasks_(tasks),
-      table_(table),
-      report_(report),
-      handovers_(handovers),
-      supervisors_(supervisors),
-      orders_(orders),
-      placement_(placement),
-      stays_(stays),
+TaskStarts::TaskStarts(const TaskStartsDeps& deps, Loop::Handler on_look)
+    : TaskStartsDeps(deps),
       on_look_(std::move(on_look)),
-      queue_(loop, setup.daemon,
+      queue_(loop_, setup_.daemon,
              {[this] { return supervisors_.barred(monotonic_seconds()); }, std::bind_front(&TaskStarts::go_on, this)}),
-      next_look_(loop, [this] { look(); }) {}
+      next_look_(loop_, [this] { look(); }) {}
 
 bool TaskStarts::request(Process& p, TaskRequest request) {
     constexpr std::chrono::milliseconds kUsualAnswer{20};

@@ -1,25 +1,32 @@
 // Holds a new task at its exec or fork until the queue has a place for it, and gets it there. It works only in the
 // leader. It owns the QueueClient, and may call every component but the Dispatcher.
 #pragma once
+#include "supervisor/base/options/components.h"
 #include "supervisor/job/placement/queue_client.h"
 #include "supervisor/lifecycle/exec/exec_placement.h"
 
 namespace omx {
 
-class JobReport;
-class MoveOrders;
-class NodeSupervisors;
-class StayLog;
-class Tasks;
+struct TaskStartsDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    SupervisorGroup& group_;
+    const Tasks& tasks_;
+    ProcessTable& table_;
+    JobReport& report_;
+    Handovers& handovers_;
+    NodeSupervisors& supervisors_;
+    MoveOrders& orders_;
+    ExecPlacement& placement_;
+    StayLog& stays_;
+};
 
-class TaskStarts {
+class TaskStarts : TaskStartsDeps {
 public:
     using Process = DeputyProcess;
 
     // `on_look` may find better forecasts for the tasks that are held.
-    TaskStarts(const JobSetup& setup, Loop& loop, SupervisorGroup& group, const Tasks& tasks, ProcessTable& table,
-               JobReport& report, Handovers& handovers, NodeSupervisors& supervisors, MoveOrders& orders,
-               ExecPlacement& placement, StayLog& stays, Loop::Handler on_look);
+    TaskStarts(const TaskStartsDeps&, Loop::Handler on_look);
 
     // For a process at its exec, or at the first stop after its fork. Returns whether it has to stay there.
     bool request(Process&, TaskRequest);
@@ -39,15 +46,6 @@ private:
     std::vector<int32_t> newly_asleep(double now);
     void note_waiting(double now);
 
-    SupervisorGroup& group_;
-    const Tasks& tasks_;
-    ProcessTable& table_;
-    JobReport& report_;
-    Handovers& handovers_;
-    NodeSupervisors& supervisors_;
-    MoveOrders& orders_;
-    ExecPlacement& placement_;
-    StayLog& stays_;
     Loop::Handler on_look_;
 
     QueueClient queue_;

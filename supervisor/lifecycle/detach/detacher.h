@@ -9,22 +9,25 @@
 
 namespace omx {
 
-class DeputyInjector;
-class HomeProcfs;
-class JobReport;
 struct HeldProcess;
-struct JobSetup;
-struct JobStats;
-class MigrationRegistry;
-class MigrationRequests;
-class NodeSession;
-class OldCopies;
-class OutgoingMigration;
-class ProcessTable;
-class Residents;
-class Termination;
 
-class Detacher {
+struct DetacherDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    JobStats& stats_;
+    Residents& residents_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    MigrationRequests& requests_;
+    HomeProcfs& procfs_;
+    Termination& termination_;
+    OutgoingMigration& outgoing_;
+};
+
+class Detacher : DetacherDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
@@ -35,24 +38,7 @@ public:
         std::function<bool(HomePid, HomeTid, std::function<void()> retry)> hold_for_shared_files;
     };
 
-    Detacher(const JobSetup& setup, Loop& loop, JobStats& stats, Residents& residents, ProcessTable& table,
-             DeputyInjector& injector, JobReport& report, NodeSession& session, OldCopies& old_copies,
-             MigrationRequests& requests, HomeProcfs& procfs, Termination& termination, OutgoingMigration& outgoing,
-             Hooks hooks)
-        : setup_(setup),
-          loop_(loop),
-          stats_(stats),
-          residents_(residents),
-          table_(table),
-          injector_(injector),
-          report_(report),
-          session_(session),
-          old_copies_(old_copies),
-          requests_(requests),
-          procfs_(procfs),
-          termination_(termination),
-          outgoing_(outgoing),
-          hooks_(std::move(hooks)) {}
+    Detacher(const DetacherDeps& deps, Hooks hooks) : DetacherDeps(deps), hooks_(std::move(hooks)) {}
 
     void join(MigrationRegistry&);
     void stay_home(Process&, Judgement);
@@ -86,19 +72,6 @@ private:
     std::vector<HomePid> let_go_of_debugging_family(const Process&, bool is_debugged);
     void exec_again(Process&);
 
-    const JobSetup& setup_;
-    Loop& loop_;
-    JobStats& stats_;
-    Residents& residents_;
-    ProcessTable& table_;
-    DeputyInjector& injector_;
-    JobReport& report_;
-    NodeSession& session_;
-    OldCopies& old_copies_;
-    MigrationRequests& requests_;
-    HomeProcfs& procfs_;
-    Termination& termination_;
-    OutgoingMigration& outgoing_;
     Hooks hooks_;
 
     std::set<HomePid> to_settle_;  // These are detached as soon as they are at home, and stay in the job.

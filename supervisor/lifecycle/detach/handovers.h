@@ -10,31 +10,25 @@
 
 namespace omx {
 
-class DeputyInjector;
-class JobReport;
-class MigrationRegistry;
-class ProcessTable;
-class SupervisorGroup;
-class Termination;
-class UsageWatch;
+struct HandoversDeps {
+    Loop& loop_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    const MigrationRegistry& registry_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    Termination& termination_;
+    UsageWatch& usage_;
+};
 
-class Handovers {
+class Handovers : HandoversDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
     // The error is empty if the processes have been handed over.
     using OnEnd = std::function<void(const std::string& error)>;
 
-    Handovers(Loop& loop, SupervisorGroup& group, ProcessTable& table, const MigrationRegistry& registry,
-              DeputyInjector& injector, JobReport& report, Termination& termination, UsageWatch& usage)
-        : group_(group),
-          table_(table),
-          registry_(registry),
-          injector_(injector),
-          report_(report),
-          termination_(termination),
-          usage_(usage),
-          patience_(loop, [] {}) {}
+    explicit Handovers(const HandoversDeps& deps) : HandoversDeps(deps), patience_(loop_, [] {}) {}
 
     // For processes that run. They are stopped first, so `on_end` is called from `tend`.
     Status give(const std::vector<HomePid>&, SupervisorId to, const Purpose&, OnEnd);
@@ -67,14 +61,6 @@ private:
     void commit(Pending&);
     void resume_stopped(const Pending&);
     void take_process(const HandedProcess&, std::vector<ParkedThread>& stopped);
-
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    const MigrationRegistry& registry_;
-    DeputyInjector& injector_;
-    JobReport& report_;
-    Termination& termination_;
-    UsageWatch& usage_;
 
     std::list<Pending> pending_;
     std::map<uint64_t, std::vector<UniqueFd>> locks_;

@@ -7,15 +7,6 @@
 
 namespace omx {
 
-class Detacher;
-class Handovers;
-struct JobSetup;
-class NodeSession;
-class OutgoingMigration;
-class ProcessTable;
-class ProgramStart;
-class SupervisorGroup;
-
 // Where a balanced task is to run.
 struct Destination {
     enum class Kind : uint8_t { home, node, undecided };
@@ -23,7 +14,20 @@ struct Destination {
     SupervisorId supervisor = kLeader;
 };
 
-class ExecPlacement {
+struct ExecPlacementDeps {
+    JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    ProgramStart& programs_;
+    Handovers& handovers_;
+    Detacher& detacher_;
+    OutgoingMigration& outgoing_;
+};
+
+class ExecPlacement : ExecPlacementDeps {
 public:
     using Process = DeputyProcess;
     struct Hooks {
@@ -33,20 +37,7 @@ public:
         std::function<Destination(Process&)> choose;
     };
 
-    ExecPlacement(JobSetup& setup, Loop& loop, Link& link, SupervisorGroup& group, ProcessTable& table,
-                  NodeSession& session, ProgramStart& programs, Handovers& handovers, Detacher& detacher,
-                  OutgoingMigration& outgoing, Hooks hooks)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          group_(group),
-          table_(table),
-          session_(session),
-          programs_(programs),
-          handovers_(handovers),
-          detacher_(detacher),
-          outgoing_(outgoing),
-          hooks_(std::move(hooks)) {}
+    ExecPlacement(const ExecPlacementDeps& deps, Hooks hooks) : ExecPlacementDeps(deps), hooks_(std::move(hooks)) {}
 
     // For a node that --on lists. The balancer knows the load of others.
     void watch_load();
@@ -64,16 +55,6 @@ private:
     SupervisorId choose_listed();
     void send_started();
 
-    JobSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    NodeSession& session_;
-    ProgramStart& programs_;
-    Handovers& handovers_;
-    Detacher& detacher_;
-    OutgoingMigration& outgoing_;
     Hooks hooks_;
 
     Alarm load_look_{loop_, [this] { watch_load(); }};

@@ -6,77 +6,7 @@
 
 namespace omx {
 
-class DeputyInjector;
-class Detacher;
-class EscapeNotices;
-class ExecPlacement;
-class FileServer;
-class FirstCheckpoints;
-class JobPolicy;
-struct JobSetup;
-struct JobStats;
-class Lifecycle;
-class MetadataServer;
-class MigrationRegistry;
-class MpiPrograms;
-class NodeSession;
-class OldCopies;
-class ProcessTable;
-class SyscallServer;
-class Termination;
-class WidePrograms;
-
-class ProgramStart {
-public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
-
-    ProgramStart(const JobSetup& setup, Link& link, JobStats& stats, ProcessTable& table,
-                 const MigrationRegistry& registry, JobPolicy& policy, DeputyInjector& injector, NodeSession& session,
-                 OldCopies& old_copies, FileServer& file_server, MetadataServer& metadata, SyscallServer& syscalls,
-                 Lifecycle& lifecycle, Termination& termination, Detacher& detacher, ExecPlacement& placement,
-                 WidePrograms& wide, EscapeNotices& escapes, FirstCheckpoints& first_checkpoints, MpiPrograms& mpi,
-                 std::function<void(Process&)> on_exec)
-        : setup_(setup),
-          link_(link),
-          stats_(stats),
-          table_(table),
-          registry_(registry),
-          policy_(policy),
-          injector_(injector),
-          session_(session),
-          old_copies_(old_copies),
-          file_server_(file_server),
-          metadata_(metadata),
-          syscalls_(syscalls),
-          lifecycle_(lifecycle),
-          termination_(termination),
-          detacher_(detacher),
-          placement_(placement),
-          wide_(wide),
-          escapes_(escapes),
-          first_checkpoints_(first_checkpoints),
-          mpi_(mpi),
-          on_exec_(std::move(on_exec)) {}
-
-    void join(MigrationRegistry&);
-    // At PTRACE_EVENT_EXEC. All other threads are gone, and the caller of execve has the leader's id.
-    void on_exec(HomeTid);
-    // The program has not run yet. If `is_exec`, its guest waits on the node in the execve of thread `caller`.
-    // `is_at_call_end` says whether the process has already stopped at the end of its execve.
-    void start_on_node(Process&, HomeTid caller, bool is_exec, bool is_at_call_end = true);
-    // Ahead of Termination::on_image_done. Returns true if the node has refused a program that can begin at home.
-    bool on_image_done(const ImageDone&);
-
-private:
-    void become_deputy(Process&, const Image&);
-    void replace_program(Process&, HomeTid caller);
-    Judgement judge(Process&, bool was_away);
-    bool waits_for_files(Process&);
-    Result<Image> dump(Process&, bool is_exec);
-    void send_image(const Image&, ImageFrame);
-    void stay_home(Process&, Judgement, bool is_at_call_end);
-
+struct ProgramStartDeps {
     const JobSetup& setup_;
     Link& link_;
     JobStats& stats_;
@@ -97,6 +27,34 @@ private:
     EscapeNotices& escapes_;
     FirstCheckpoints& first_checkpoints_;
     MpiPrograms& mpi_;
+};
+
+class ProgramStart : ProgramStartDeps {
+public:
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+
+    ProgramStart(const ProgramStartDeps& deps, std::function<void(Process&)> on_exec)
+        : ProgramStartDeps(deps), on_exec_(std::move(on_exec)) {}
+
+    void join(MigrationRegistry&);
+    // At PTRACE_EVENT_EXEC. All other threads are gone, and the caller of execve has the leader's id.
+    void on_exec(HomeTid);
+    // The program has not run yet. If `is_exec`, its guest waits on the node in the execve of thread `caller`.
+    // `is_at_call_end` says whether the process has already stopped at the end of its execve.
+    void start_on_node(Process&, HomeTid caller, bool is_exec, bool is_at_call_end = true);
+    // Ahead of Termination::on_image_done. Returns true if the node has refused a program that can begin at home.
+    bool on_image_done(const ImageDone&);
+
+private:
+    void become_deputy(Process&, const Image&);
+    void replace_program(Process&, HomeTid caller);
+    Judgement judge(Process&, bool was_away);
+    bool waits_for_files(Process&);
+    Result<Image> dump(Process&, bool is_exec);
+    void send_image(const Image&, ImageFrame);
+    void stay_home(Process&, Judgement, bool is_at_call_end);
+
     std::function<void(Process&)> on_exec_;
 
     std::unordered_map<HomePid, Image> offered_;  // Balanced programs that their node has not accepted yet.

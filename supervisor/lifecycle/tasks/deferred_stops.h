@@ -6,20 +6,24 @@
 #include <memory>
 
 #include "protocol/base/types.h"
+#include "supervisor/base/options/components.h"
 
 namespace omx {
 
 class FileLookups;
-class JobPolicy;
-class KeptFiles;
-class MpiPrograms;
-class ProcessTable;
 
-class DeferredStops {
+struct DeferredStopsDeps {
+    ProcessTable& table_;
+    KeptFiles& kept_;
+    FileLookups& lookups_;
+    JobPolicy& policy_;
+    MpiPrograms& mpi_;
+};
+
+class DeferredStops : DeferredStopsDeps {
 public:
-    DeferredStops(ProcessTable& table, KeptFiles& kept, FileLookups& lookups, JobPolicy& policy, MpiPrograms& mpi,
-                  std::function<void(HomeTid, int)> on_stop)
-        : table_(table), kept_(kept), lookups_(lookups), policy_(policy), mpi_(mpi), on_stop_(std::move(on_stop)) {}
+    DeferredStops(const DeferredStopsDeps& deps, std::function<void(HomeTid, int)> on_stop)
+        : DeferredStopsDeps(deps), on_stop_(std::move(on_stop)) {}
 
     // For each status that the loop's waitpid gives. True if it goes to `on_stop` later, or to a wait for that thread.
     bool defers(HomeTid, int status);
@@ -34,11 +38,6 @@ private:
     [[nodiscard]] bool is_held(HomeTid, uint64_t number) const;
     void on_work_done(HomeTid, uint64_t number);
 
-    ProcessTable& table_;
-    KeptFiles& kept_;
-    FileLookups& lookups_;
-    JobPolicy& policy_;
-    MpiPrograms& mpi_;
     std::function<void(HomeTid, int)> on_stop_;
     std::map<HomeTid, Held> held_;
     uint64_t last_number_ = 0;

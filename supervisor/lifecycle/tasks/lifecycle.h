@@ -10,44 +10,31 @@
 
 namespace omx {
 
-class DeputyInjector;
-class Detacher;
-class JobReport;
-struct JobSetup;
-class MigrationRegistry;
-class OldCopies;
-class OutgoingMigration;
-class ProcessTable;
-class SignalRouter;
-class SyscallServer;
-class Termination;
-class ThreadRestorer;
+struct LifecycleDeps {
+    const JobSetup& setup_;
+    Link& link_;
+    ProcessTable& table_;
+    const MigrationRegistry& registry_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    OldCopies& old_copies_;
+    SyscallServer& syscalls_;
+    SignalRouter& signals_;
+    Termination& termination_;
+    Detacher& detacher_;
+    OutgoingMigration& outgoing_;
+    ThreadRestorer& restorer_;
+};
 
-class Lifecycle {
+class Lifecycle : LifecycleDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
     // The child is at its first stop. Returns true if it has been handed to another supervisor.
     using OnFork = std::function<bool(HomePid parent, Process& child)>;
 
-    Lifecycle(const JobSetup& setup, Link& link, ProcessTable& table, const MigrationRegistry& registry,
-              DeputyInjector& injector, JobReport& report, OldCopies& old_copies, SyscallServer& syscalls,
-              SignalRouter& signals, Termination& termination, Detacher& detacher, OutgoingMigration& outgoing,
-              ThreadRestorer& restorer, OnFork on_fork_at_home)
-        : setup_(setup),
-          link_(link),
-          table_(table),
-          registry_(registry),
-          injector_(injector),
-          report_(report),
-          old_copies_(old_copies),
-          syscalls_(syscalls),
-          signals_(signals),
-          termination_(termination),
-          detacher_(detacher),
-          outgoing_(outgoing),
-          restorer_(restorer),
-          on_fork_at_home_(std::move(on_fork_at_home)) {}
+    Lifecycle(const LifecycleDeps& deps, OnFork on_fork_at_home)
+        : LifecycleDeps(deps), on_fork_at_home_(std::move(on_fork_at_home)) {}
 
     void on_undo(const UndoFrame&);
     void drop_threads(Process&);
@@ -72,19 +59,6 @@ private:
     void thread_ready(Thread&);
     void reap_unseen(Process&);
 
-    const JobSetup& setup_;
-    Link& link_;
-    ProcessTable& table_;
-    const MigrationRegistry& registry_;
-    DeputyInjector& injector_;
-    JobReport& report_;
-    OldCopies& old_copies_;
-    SyscallServer& syscalls_;
-    SignalRouter& signals_;
-    Termination& termination_;
-    Detacher& detacher_;
-    OutgoingMigration& outgoing_;
-    ThreadRestorer& restorer_;
     OnFork on_fork_at_home_;
 
     TaskOrigins origins_;

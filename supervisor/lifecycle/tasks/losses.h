@@ -8,17 +8,18 @@
 
 namespace omx {
 
-class JobPolicy;
-class JobReport;
-class ProcessTable;
-class Residents;
-class SupervisorGroup;
+struct LossesDeps {
+    const JobSetup& setup_;
+    SupervisorGroup& group_;
+    Residents& residents_;
+    ProcessTable& table_;
+    JobReport& report_;
+    JobPolicy& policy_;
+};
 
-class Losses {
+class Losses : LossesDeps {
 public:
-    Losses(const JobSetup& setup, SupervisorGroup& group, Residents& residents, ProcessTable& table, JobReport& report,
-           JobPolicy& policy)
-        : setup_(setup), group_(group), residents_(residents), table_(table), report_(report), policy_(policy) {}
+    explicit Losses(const LossesDeps& deps) : LossesDeps(deps) {}
 
     // Null stands for an unknown process, to which only the rules for all programs apply.
     WhenLost rule_for(const DeputyProcess*);
@@ -36,13 +37,6 @@ public:
 private:
     std::string announce(const MoveEvent&, bool ends_job);
     void kill_processes(bool also_guests);
-
-    const JobSetup& setup_;
-    SupervisorGroup& group_;
-    Residents& residents_;
-    ProcessTable& table_;
-    JobReport& report_;
-    JobPolicy& policy_;
 
     bool is_killing_job_ = false;
 };

@@ -5,10 +5,6 @@
 
 namespace omx {
 
-class HomeProcfs;
-class ProcessTable;
-class ProcQueries;
-
 class ProcReaders {
 public:
     ProcReaders(ProcessTable& table, HomeProcfs& procfs, ProcQueries& queries)

@@ -7,21 +7,23 @@
 #include "protocol/cluster/daemon_client.h"
 #include "protocol/cluster/guest_notes.h"
 #include "protocol/event/alarm.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/links/group/supervisor_group.h"
 
 namespace omx {
 
-class JobReport;
-struct JobSetup;
-class Losses;
-class MigrationRegistry;
-class ProcessTable;
+struct SupervisorDeathsDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    JobReport& report_;
+    Losses& losses_;
+};
 
-class SupervisorDeaths {
+class SupervisorDeaths : SupervisorDeathsDeps {
 public:
-    SupervisorDeaths(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table, JobReport& report,
-                     Losses& losses)
-        : setup_(setup), loop_(loop), group_(group), table_(table), report_(report), losses_(losses) {}
+    explicit SupervisorDeaths(const SupervisorDeathsDeps& deps) : SupervisorDeathsDeps(deps) {}
 
     void join(MigrationRegistry&);
     void on_note(SupervisorId from, const GuestNote& note) { notes_.apply(from, note); }
@@ -36,13 +38,6 @@ private:
     void name_guests();
     void take_back(HomePid);
     void tell_witness(const GuestNote&);
-
-    const JobSetup& setup_;
-    Loop& loop_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    JobReport& report_;
-    Losses& losses_;
 
     std::set<HomePid> unnamed_, named_;
     GuestNotes notes_;  // Of the other supervisors.

@@ -7,26 +7,30 @@
 
 namespace omx {
 
-class Control;
-class DeputyInjector;
-class Detacher;
-class JobReport;
-struct JobSetup;
-struct JobStats;
-class Losses;
-class MigrationRegistry;
-class MigrationRequests;
-class NodeSession;
-class OldCopies;
-class OutgoingMigration;
-class ProcessTable;
-class Protections;
-class Recovery;
-class Residents;
-class SignalRouter;
-class ThreadRestorer;
+struct TerminationDeps {
+    const JobSetup& setup_;
+    Link& link_;
+    Control& control_;
+    JobStats& stats_;
+    Residents& residents_;
+    SharedFiles& shared_;
+    ProcessTable& table_;
+    const MigrationRegistry& registry_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    MigrationRequests& requests_;
+    Protections& protections_;
+    SignalRouter& signals_;
+    Detacher& detacher_;
+    OutgoingMigration& outgoing_;
+    ThreadRestorer& restorer_;
+    Recovery& recovery_;
+    Losses& losses_;
+};
 
-class Termination {
+class Termination : TerminationDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
@@ -38,32 +42,7 @@ public:
         std::function<void(Process&)> on_guest_ended;
     };
 
-    Termination(const JobSetup& setup, Link& link, Control& control, JobStats& stats, Residents& residents,
-                SharedFiles& shared, ProcessTable& table, const MigrationRegistry& registry, DeputyInjector& injector,
-                JobReport& report, NodeSession& session, OldCopies& old_copies, MigrationRequests& requests,
-                Protections& protections, SignalRouter& signals, Detacher& detacher, OutgoingMigration& outgoing,
-                ThreadRestorer& restorer, Recovery& recovery, Losses& losses, Hooks hooks)
-        : setup_(setup),
-          link_(link),
-          control_(control),
-          stats_(stats),
-          residents_(residents),
-          shared_(shared),
-          table_(table),
-          registry_(registry),
-          injector_(injector),
-          report_(report),
-          session_(session),
-          old_copies_(old_copies),
-          requests_(requests),
-          protections_(protections),
-          signals_(signals),
-          detacher_(detacher),
-          outgoing_(outgoing),
-          restorer_(restorer),
-          recovery_(recovery),
-          losses_(losses),
-          hooks_(std::move(hooks)) {}
+    Termination(const TerminationDeps& deps, Hooks hooks) : TerminationDeps(deps), hooks_(std::move(hooks)) {}
 
     // The link is down for good. Migrations end, and guests are recovered or lost.
     void on_link_lost();
@@ -87,26 +66,6 @@ public:
 private:
     void abandon_guest(Process&);
 
-    const JobSetup& setup_;
-    Link& link_;
-    Control& control_;
-    JobStats& stats_;
-    Residents& residents_;
-    SharedFiles& shared_;
-    ProcessTable& table_;
-    const MigrationRegistry& registry_;
-    DeputyInjector& injector_;
-    JobReport& report_;
-    NodeSession& session_;
-    OldCopies& old_copies_;
-    MigrationRequests& requests_;
-    Protections& protections_;
-    SignalRouter& signals_;
-    Detacher& detacher_;
-    OutgoingMigration& outgoing_;
-    ThreadRestorer& restorer_;
-    Recovery& recovery_;
-    Losses& losses_;
     Hooks hooks_;
 };
 

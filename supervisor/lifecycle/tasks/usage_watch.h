@@ -4,30 +4,29 @@
 #pragma once
 #include <set>
 
+#include "supervisor/base/options/components.h"
 #include "supervisor/lifecycle/tasks/proc_readers.h"
 #include "supervisor/links/group/group_messages.h"
 #include "supervisor/process/records/program_traits.h"
 
 namespace omx {
 
-class DeputyInjector;
-class MigrationRegistry;
-class NodeSession;
-class SupervisorGroup;
+struct UsageWatchDeps {
+    Link& link_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    NodeSession& session_;
+    HomeProcfs& procfs_;
+    ProcQueries& queries_;
+};
 
-class UsageWatch {
+class UsageWatch : UsageWatchDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    UsageWatch(Link& link, SupervisorGroup& group, ProcessTable& table, DeputyInjector& injector, NodeSession& session,
-               HomeProcfs& procfs, ProcQueries& queries)
-        : link_(link),
-          group_(group),
-          table_(table),
-          injector_(injector),
-          session_(session),
-          readers_(table, procfs, queries) {}
+    explicit UsageWatch(const UsageWatchDeps& deps) : UsageWatchDeps(deps), readers_(table_, procfs_, queries_) {}
 
     void join(MigrationRegistry&);
     // The process is about to run on a node.
@@ -53,12 +52,6 @@ private:
     void tell_tripwires(Thread&, const user_regs_struct&);
     bool arm_tripwires(Thread&, const user_regs_struct&);
     void erase_on_node(HomePid child);
-
-    Link& link_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    DeputyInjector& injector_;
-    NodeSession& session_;
 
     ProgramTraits traits_;
     ProcReaders readers_;

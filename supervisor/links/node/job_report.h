@@ -7,16 +7,19 @@
 
 namespace omx {
 
-struct JobStats;
-class ProcessTable;
-class SupervisorGroup;
+struct JobReportDeps {
+    const JobSetup& setup_;
+    Link& link_;
+    JobStats& stats_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+};
 
-class JobReport {
+class JobReport : JobReportDeps {
 public:
     using Thread = DeputyThread;
 
-    JobReport(const JobSetup& setup, Link& link, JobStats& stats, SupervisorGroup& group, ProcessTable& table)
-        : setup_(setup), link_(link), stats_(stats), group_(group), table_(table) {}
+    explicit JobReport(const JobReportDeps& deps) : JobReportDeps(deps) {}
 
     void tell_person(const std::string& line);
     void trace(HomeTid, const std::string& call, uint32_t nr, int64_t result, std::string_view where);
@@ -31,12 +34,6 @@ public:
     [[nodiscard]] const JobTally& tally() const { return tally_; }
 
 private:
-    const JobSetup& setup_;
-    Link& link_;
-    JobStats& stats_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-
     StatsFile stats_file_{setup_.stats_file.get(), setup_.messages.get()};
     LinkCounters former_links_;
     JobTally tally_;

@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "protocol/transport/link.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/links/node/node_finder.h"
 #include "supervisor/links/node/reconnection.h"
 #include "supervisor/links/node/revocation_watch.h"
@@ -13,11 +14,15 @@
 
 namespace omx {
 
-class JobReport;
-struct JobSetup;
-class ProcessTable;
+struct NodeSessionDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    ProcessTable& table_;
+    JobReport& report_;
+};
 
-class NodeSession {
+class NodeSession : NodeSessionDeps {
 public:
     using Clock = std::chrono::steady_clock;
     struct Hooks {
@@ -28,8 +33,7 @@ public:
         std::function<bool()> can_recover = [] { return false; };
     };
 
-    NodeSession(const JobSetup& setup, Loop& loop, Link& link, ProcessTable& table, JobReport& report, Hooks hooks)
-        : setup_(setup), loop_(loop), link_(link), table_(table), report_(report), hooks_(std::move(hooks)) {}
+    NodeSession(const NodeSessionDeps& deps, Hooks hooks) : NodeSessionDeps(deps), hooks_(std::move(hooks)) {}
 
     void answer_first_questions(int link, const std::function<bool()>& hear, int questions);
     void watch_clocks();
@@ -66,11 +70,6 @@ private:
     void tell_what_waits();
     void give_up(std::chrono::milliseconds silence);
 
-    const JobSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    ProcessTable& table_;
-    JobReport& report_;
     Hooks hooks_;
 
     bool link_up_ = link_.fd() >= 0;  // Also while it is broken.

@@ -9,9 +9,6 @@
 
 namespace omx {
 
-class MigrationRegistry;
-class NodeSession;
-
 class OldCopies {
 public:
     using Process = DeputyProcess;

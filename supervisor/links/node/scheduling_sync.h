@@ -6,13 +6,16 @@
 
 namespace omx {
 
-class KeptFiles;
-class MigrationRegistry;
-class NodeSession;
-class OldCopies;
-class ProcessTable;
+struct SchedulingSyncDeps {
+    Loop& loop_;
+    Link& link_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+};
 
-class SchedulingSync {
+class SchedulingSync : SchedulingSyncDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
@@ -20,15 +23,7 @@ public:
         std::function<void(const Process&)> ask_what_is_mapped;
     };
 
-    SchedulingSync(Loop& loop, Link& link, KeptFiles& kept, ProcessTable& table, NodeSession& session,
-                   OldCopies& old_copies, Hooks hooks)
-        : loop_(loop),
-          link_(link),
-          kept_(kept),
-          table_(table),
-          session_(session),
-          old_copies_(old_copies),
-          hooks_(std::move(hooks)) {}
+    SchedulingSync(const SchedulingSyncDeps& deps, Hooks hooks) : SchedulingSyncDeps(deps), hooks_(std::move(hooks)) {}
 
     void join(MigrationRegistry&);
     void follow_scheduling(Thread& caller, const HomeCall&);
@@ -36,12 +31,6 @@ public:
 private:
     void tell_scheduling(Thread&);
     void look_at_scheduling();
-    Loop& loop_;
-    Link& link_;
-    KeptFiles& kept_;
-    ProcessTable& table_;
-    NodeSession& session_;
-    OldCopies& old_copies_;
     Hooks hooks_;
 
     Alarm scheduling_look_{loop_, [this] { look_at_scheduling(); }};

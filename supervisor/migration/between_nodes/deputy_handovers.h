@@ -1,21 +1,25 @@
 // Passes the deputy of a relayed process from one supervisor to the next, which is the commit of a relay. It owns the
 // records of deputies that the next supervisor has not confirmed, and takes them back if that fails.
 #pragma once
+#include "supervisor/base/options/components.h"
 #include "supervisor/migration/between_nodes/relay_channel.h"
 #include "supervisor/migration/between_nodes/relayed_image.h"
 #include "supervisor/process/tracing/parking.h"
 
 namespace omx {
 
-class DeputyInjector;
-class JobReport;
-class MigrationRegistry;
-class NodeSession;
-class ProcessTable;
-class SupervisorGroup;
-class Termination;
+struct DeputyHandoversDeps {
+    Loop& loop_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    const MigrationRegistry& registry_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    Termination& termination_;
+};
 
-class DeputyHandovers {
+class DeputyHandovers : DeputyHandoversDeps {
 public:
     using Process = DeputyProcess;
     // The record is in the table again, and is forgotten afterwards if the deputy has been taken.
@@ -24,18 +28,8 @@ public:
         std::function<void(const Frame&)> on_frame;
     };
 
-    DeputyHandovers(Loop& loop, SupervisorGroup& group, ProcessTable& table, const MigrationRegistry& registry,
-                    DeputyInjector& injector, JobReport& report, NodeSession& session, Termination& termination,
-                    Hooks hooks)
-        : loop_(loop),
-          group_(group),
-          table_(table),
-          registry_(registry),
-          injector_(injector),
-          report_(report),
-          session_(session),
-          termination_(termination),
-          hooks_(std::move(hooks)) {}
+    DeputyHandovers(const DeputyHandoversDeps& deps, Hooks hooks)
+        : DeputyHandoversDeps(deps), hooks_(std::move(hooks)) {}
 
     // Stops its idle threads, and handles the signals that come first. Those may end the relay, so that `channel` gives
     // null. After an error they run again. Otherwise the caller closes the channel, which tells the target to take the
@@ -61,14 +55,6 @@ private:
     bool stop(HomePid, std::vector<ParkedThread>&, const std::function<RelayChannel*()>& channel);
     void finish(Transit, bool is_taken);
 
-    Loop& loop_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    const MigrationRegistry& registry_;
-    DeputyInjector& injector_;
-    JobReport& report_;
-    NodeSession& session_;
-    Termination& termination_;
     Hooks hooks_;
     std::map<HomePid, Transit> transits_;
 };

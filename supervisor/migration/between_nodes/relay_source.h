@@ -3,6 +3,7 @@
 // (docs/internals/migration.md). It owns the relays under way. It may call the services and the core.
 #pragma once
 #include "protocol/event/alarm.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/links/group/group_messages.h"
 #include "supervisor/migration/between_nodes/relay_channel.h"
 #include "supervisor/migration/between_nodes/relayed_image.h"
@@ -10,48 +11,32 @@
 
 namespace omx {
 
-class DeputyHandovers;
-class DeputyInjector;
-class Detacher;
-class FileServer;
-class IncomingMigration;
-class JobPolicy;
-struct JobSetup;
-struct JobStats;
-class MigrationRegistry;
-class MigrationRequests;
-class NodeSession;
-class ProcessTable;
-class Protections;
-class Recovery;
-class SupervisorGroup;
+struct RelaySourceDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    SupervisorGroup& group_;
+    JobStats& stats_;
+    SharedFiles& shared_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    JobPolicy& policy_;
+    DeputyInjector& injector_;
+    NodeSession& session_;
+    MigrationRequests& requests_;
+    FileServer& file_server_;
+    Protections& protections_;
+    Detacher& detacher_;
+    IncomingMigration& incoming_;
+    Recovery& recovery_;
+    DeputyHandovers& handovers_;
+};
 
-class RelaySource {
+class RelaySource : RelaySourceDeps {
 public:
     using Process = DeputyProcess;
 
-    RelaySource(const JobSetup& setup, Loop& loop, Link& link, SupervisorGroup& group, JobStats& stats,
-                SharedFiles& shared, KeptFiles& kept, ProcessTable& table, JobPolicy& policy, DeputyInjector& injector,
-                NodeSession& session, MigrationRequests& requests, FileServer& file_server, Protections& protections,
-                Detacher& detacher, IncomingMigration& incoming, Recovery& recovery, DeputyHandovers& handovers)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          group_(group),
-          stats_(stats),
-          shared_(shared),
-          kept_(kept),
-          table_(table),
-          policy_(policy),
-          injector_(injector),
-          session_(session),
-          requests_(requests),
-          file_server_(file_server),
-          protections_(protections),
-          detacher_(detacher),
-          incoming_(incoming),
-          recovery_(recovery),
-          handovers_(handovers) {}
+    explicit RelaySource(const RelaySourceDeps& deps) : RelaySourceDeps(deps) {}
 
     void join(MigrationRegistry&);
     // Returns a refusal, or nothing. The outcome goes to the process's requests.
@@ -125,24 +110,6 @@ private:
     Status commit_recovery(Relay&, Process&);
     void recover_at_home(HomePid);
 
-    const JobSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    SupervisorGroup& group_;
-    JobStats& stats_;
-    SharedFiles& shared_;
-    KeptFiles& kept_;
-    ProcessTable& table_;
-    JobPolicy& policy_;
-    DeputyInjector& injector_;
-    NodeSession& session_;
-    MigrationRequests& requests_;
-    FileServer& file_server_;
-    Protections& protections_;
-    Detacher& detacher_;
-    IncomingMigration& incoming_;
-    Recovery& recovery_;
-    DeputyHandovers& handovers_;
     std::map<HomePid, Relay> relays_;
     SpareNodes spare_nodes_{loop_};
     HomePid last_recovery_;

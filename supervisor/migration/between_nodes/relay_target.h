@@ -4,46 +4,35 @@
 #include <list>
 
 #include "protocol/event/alarm.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/migration/between_nodes/relay_channel.h"
 #include "supervisor/migration/between_nodes/relayed_image.h"
 
 namespace omx {
 
-class DeputyHandovers;
-class FileServer;
-struct JobSetup;
-class MigrationRegistry;
-class NodeSession;
-class OldCopies;
-class ProcessTable;
-class SignalRouter;
-class SyscallServer;
-class Termination;
+struct RelayTargetDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    const MigrationRegistry& registry_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    FileServer& file_server_;
+    SyscallServer& syscalls_;
+    SignalRouter& signals_;
+    Termination& termination_;
+    DeputyHandovers& handovers_;
+};
 
-class RelayTarget {
+class RelayTarget : RelayTargetDeps {
 public:
     struct Hooks {
         std::function<bool()> takes_guests;
     };
 
-    RelayTarget(const JobSetup& setup, Loop& loop, Link& link, KeptFiles& kept, ProcessTable& table,
-                const MigrationRegistry& registry, NodeSession& session, OldCopies& old_copies, FileServer& file_server,
-                SyscallServer& syscalls, SignalRouter& signals, Termination& termination, DeputyHandovers& handovers,
-                Hooks hooks)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          kept_(kept),
-          table_(table),
-          registry_(registry),
-          session_(session),
-          old_copies_(old_copies),
-          file_server_(file_server),
-          syscalls_(syscalls),
-          signals_(signals),
-          termination_(termination),
-          handovers_(handovers),
-          hooks_(std::move(hooks)) {}
+    RelayTarget(const RelayTargetDeps& deps, Hooks hooks) : RelayTargetDeps(deps), hooks_(std::move(hooks)) {}
 
     void on_connection(HomePid, PeerConnection);
     // For each frame of the node. True if it is about an arrival.
@@ -78,19 +67,6 @@ private:
     void probe(Arrival&);
     bool on_probe_answer(const Frame&);
 
-    const JobSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    KeptFiles& kept_;
-    ProcessTable& table_;
-    const MigrationRegistry& registry_;
-    NodeSession& session_;
-    OldCopies& old_copies_;
-    FileServer& file_server_;
-    SyscallServer& syscalls_;
-    SignalRouter& signals_;
-    Termination& termination_;
-    DeputyHandovers& handovers_;
     Hooks hooks_;
     std::map<HomePid, Arrival> arrivals_;
     std::list<std::pair<HomePid, PeerConnection>> waiting_;  // The node still has an old copy of these.

@@ -2,34 +2,29 @@
 // (docs/internals/checkpoints.md). It owns the recoveries under way. It may call the services and the other core
 // components.
 #pragma once
+#include "supervisor/base/options/components.h"
 #include "supervisor/checkpoints/guard/protections.h"
 
 namespace omx {
 
-class FirstCheckpoints;
-class IncomingMigration;
-class InheritedPages;
-class OldCopies;
-class SyscallServer;
-class Termination;
+struct RecoveryDeps {
+    const JobSetup& setup_;
+    ProcessTable& table_;
+    InheritedPages& inherited_;
+    OldCopies& old_copies_;
+    LateWrites& late_writes_;
+    Protections& protections_;
+    FirstCheckpoints& first_;
+    SyscallServer& syscalls_;
+    Termination& termination_;
+    IncomingMigration& incoming_;
+};
 
-class Recovery {
+class Recovery : RecoveryDeps {
 public:
     using Process = DeputyProcess;
-    Recovery(const JobSetup& setup, ProcessTable& table, InheritedPages& inherited, OldCopies& old_copies,
-             LateWrites& late_writes, Protections& protections, FirstCheckpoints& first, SyscallServer& syscalls,
-             Termination& termination, IncomingMigration& incoming, std::function<void(const std::string&)> say)
-        : setup_(setup),
-          table_(table),
-          inherited_(inherited),
-          old_copies_(old_copies),
-          late_writes_(late_writes),
-          protections_(protections),
-          first_(first),
-          syscalls_(syscalls),
-          termination_(termination),
-          incoming_(incoming),
-          say_(std::move(say)) {}
+    Recovery(const RecoveryDeps& deps, std::function<void(const std::string&)> say)
+        : RecoveryDeps(deps), say_(std::move(say)) {}
 
     void join(MigrationRegistry&);
     // Nothing of the guest can reach home any more. False if it is not protected. `what` begins the line for the user,
@@ -72,16 +67,6 @@ private:
     [[nodiscard]] Announcement announcement_of(const Rollback&) const;
     void announce(Process&, const Announcement&, const Repeats&);
 
-    const JobSetup& setup_;
-    ProcessTable& table_;
-    InheritedPages& inherited_;
-    OldCopies& old_copies_;
-    LateWrites& late_writes_;
-    Protections& protections_;
-    FirstCheckpoints& first_;
-    SyscallServer& syscalls_;
-    Termination& termination_;
-    IncomingMigration& incoming_;
     std::function<void(const std::string&)> say_;
 
     std::map<HomePid, Rollback> rollbacks_;  // A process whose deputy is in transit is not in the table.

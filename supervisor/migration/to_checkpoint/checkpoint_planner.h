@@ -3,30 +3,28 @@
 // for. It may call the services and the other core components.
 #pragma once
 #include "protocol/event/alarm.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/checkpoints/guard/protections.h"
 
 namespace omx {
 
-class Checkpointer;
-class FirstCheckpoints;
-class JobReport;
-class NodeSession;
+struct CheckpointPlannerDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    ProcessTable& table_;
+    JobReport& report_;
+    NodeSession& session_;
+    Protections& protections_;
+    FirstCheckpoints& first_;
+    Checkpointer& checkpointer_;
+};
 
-class CheckpointPlanner {
+class CheckpointPlanner : CheckpointPlannerDeps {
 public:
     using Process = DeputyProcess;
-    CheckpointPlanner(const JobSetup& setup, Loop& loop, Link& link, ProcessTable& table, JobReport& report,
-                      NodeSession& session, Protections& protections, FirstCheckpoints& first,
-                      Checkpointer& checkpointer)
-        : setup_(setup),
-          link_(link),
-          table_(table),
-          report_(report),
-          session_(session),
-          protections_(protections),
-          first_(first),
-          checkpointer_(checkpointer),
-          timer_(loop, [this] { tick(); }) {}
+    explicit CheckpointPlanner(const CheckpointPlannerDeps& deps)
+        : CheckpointPlannerDeps(deps), timer_(loop_, [this] { tick(); }) {}
 
     void join(MigrationRegistry&);
     void on_schedule_change();
@@ -49,15 +47,6 @@ private:
     bool start_within_budget(Process&, Protection&, CheckpointPurpose);
     bool keep_protected(Process&, Protection&);
     bool send_home(Process&, const std::string& why);
-
-    const JobSetup& setup_;
-    Link& link_;
-    ProcessTable& table_;
-    JobReport& report_;
-    NodeSession& session_;
-    Protections& protections_;
-    FirstCheckpoints& first_;
-    Checkpointer& checkpointer_;
 
     Alarm timer_;
     double rings_at_ = 0, next_input_check_ = 0;

@@ -2,33 +2,27 @@
 // disk. If the node has a snapshot, that migration ends before the pages have come. It owns the attempts under way. It
 // may call the services and the other core components.
 #pragma once
+#include "supervisor/base/options/components.h"
 #include "supervisor/checkpoints/guard/protections.h"
 
 namespace omx {
 
-class Control;
-class IncomingMigration;
-class KeptFiles;
-class NodeSession;
-class SharedFiles;
-class SyscallServer;
+struct CheckpointerDeps {
+    Link& link_;
+    Control& control_;
+    KeptFiles& kept_;
+    SharedFiles& shared_;
+    ProcessTable& table_;
+    NodeSession& session_;
+    Protections& protections_;
+    SyscallServer& syscalls_;
+    IncomingMigration& incoming_;
+};
 
-class Checkpointer {
+class Checkpointer : CheckpointerDeps {
 public:
     using Process = DeputyProcess;
-    Checkpointer(const JobSetup& setup, Link& link, Control& control, KeptFiles& kept, SharedFiles& shared,
-                 ProcessTable& table, NodeSession& session, Protections& protections, SyscallServer& syscalls,
-                 IncomingMigration& incoming)
-        : setup_(setup),
-          link_(link),
-          control_(control),
-          kept_(kept),
-          shared_(shared),
-          table_(table),
-          session_(session),
-          protections_(protections),
-          syscalls_(syscalls),
-          incoming_(incoming) {}
+    explicit Checkpointer(const CheckpointerDeps& deps) : CheckpointerDeps(deps) {}
 
     void join(MigrationRegistry&);
     // The node declines if it expects a pause of more than `longest_s`.
@@ -77,17 +71,6 @@ private:
     void give_up(Process&, const std::string& why);
     Attempt close(HomePid);
     void answer(HomePid, const MovedFrame&);
-
-    const JobSetup& setup_;
-    Link& link_;
-    Control& control_;
-    KeptFiles& kept_;
-    SharedFiles& shared_;
-    ProcessTable& table_;
-    NodeSession& session_;
-    Protections& protections_;
-    SyscallServer& syscalls_;
-    IncomingMigration& incoming_;
 
     std::unordered_map<HomePid, Attempt> attempts_;
     std::multimap<HomePid, uint64_t> clients_;

@@ -4,30 +4,26 @@
 #include <unordered_map>
 
 #include "protocol/event/alarm.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/links/group/supervisor_group.h"
 #include "supervisor/migration/to_checkpoint/exposure_history.h"
 
 namespace omx {
 
-class JobReport;
-struct JobSetup;
-class MigrationRegistry;
-class ProcQueries;
-class ProcessTable;
-class Protections;
+struct ExposureWatchDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    JobReport& report_;
+    ProcQueries& queries_;
+    Protections& protections_;
+};
 
-class ExposureWatch {
+class ExposureWatch : ExposureWatchDeps {
 public:
-    ExposureWatch(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table, JobReport& report,
-                  ProcQueries& queries, Protections& protections, ExposureThresholds thresholds)
-        : setup_(setup),
-          group_(group),
-          table_(table),
-          report_(report),
-          queries_(queries),
-          protections_(protections),
-          thresholds_(thresholds),
-          timer_(loop, [this] { sample(); }) {}
+    ExposureWatch(const ExposureWatchDeps& deps, ExposureThresholds thresholds)
+        : ExposureWatchDeps(deps), thresholds_(thresholds), timer_(loop_, [this] { sample(); }) {}
 
     void join(MigrationRegistry&);
     // It goes on by itself for as long as there are guests.
@@ -39,13 +35,6 @@ public:
 private:
     void sample();
     void on_cpu_time(HomePid, double seconds);
-
-    const JobSetup& setup_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    JobReport& report_;
-    ProcQueries& queries_;
-    Protections& protections_;
 
     ExposureThresholds thresholds_;
     std::unordered_map<HomePid, ExposureHistory> histories_;

@@ -3,19 +3,24 @@
 // other core components.
 #pragma once
 #include "loader/pages/page_digests.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/checkpoints/guard/protections.h"
 
 namespace omx {
 
-class KeptFiles;
-class SharedFiles;
+struct FirstCheckpointsDeps {
+    const JobSetup& setup_;
+    Link& link_;
+    KeptFiles& kept_;
+    SharedFiles& shared_;
+    ProcessTable& table_;
+    Protections& protections_;
+};
 
-class FirstCheckpoints {
+class FirstCheckpoints : FirstCheckpointsDeps {
 public:
     using Process = DeputyProcess;
-    FirstCheckpoints(const JobSetup& setup, Link& link, KeptFiles& kept, SharedFiles& shared, ProcessTable& table,
-                     Protections& protections)
-        : setup_(setup), link_(link), kept_(kept), shared_(shared), table_(table), protections_(protections) {}
+    explicit FirstCheckpoints(const FirstCheckpointsDeps& deps) : FirstCheckpointsDeps(deps) {}
 
     void join(MigrationRegistry&);
     bool is_wanted_for(Process& p) { return protections_.mode_of(p) != RecoverMode::off; }
@@ -46,13 +51,6 @@ private:
     bool step(Process&);
     void give_up(Process&, Protection&, std::string_view obstacle);
     void end_storing(Process&);
-
-    const JobSetup& setup_;
-    Link& link_;
-    KeptFiles& kept_;
-    SharedFiles& shared_;
-    ProcessTable& table_;
-    Protections& protections_;
 
     std::unordered_map<HomePid, std::unique_ptr<Storing>> storing_;
     Bytes body_;

@@ -10,52 +10,34 @@
 
 namespace omx {
 
-class DeputyInjector;
-class FileServer;
-class InheritedPages;
-class JobReport;
-struct JobSetup;
-struct JobStats;
-class KeptFiles;
-class MigrationRegistry;
-class NodeSession;
-class OldCopies;
-class ProcessTable;
-class Protections;
-class Recovery;
-class SignalRouter;
-class SyscallServer;
-class ThreadRestorer;
+struct IncomingMigrationDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    JobStats& stats_;
+    SharedFiles& shared_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    InheritedPages& inherited_;
+    const MigrationRegistry& registry_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    FileServer& file_server_;
+    Protections& protections_;
+    SyscallServer& syscalls_;
+    SignalRouter& signals_;
+    ThreadRestorer& restorer_;
+    Recovery& recovery_;
+};
 
-class IncomingMigration {
+class IncomingMigration : IncomingMigrationDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    IncomingMigration(const JobSetup& setup, Loop& loop, Link& link, JobStats& stats, SharedFiles& shared,
-                      KeptFiles& kept, ProcessTable& table, InheritedPages& inherited,
-                      const MigrationRegistry& registry, DeputyInjector& injector, JobReport& report,
-                      NodeSession& session, OldCopies& old_copies, FileServer& file_server, Protections& protections,
-                      SyscallServer& syscalls, SignalRouter& signals, ThreadRestorer& restorer, Recovery& recovery)
-        : setup_(setup),
-          loop_(loop),
-          link_(link),
-          stats_(stats),
-          shared_(shared),
-          kept_(kept),
-          table_(table),
-          inherited_(inherited),
-          registry_(registry),
-          injector_(injector),
-          report_(report),
-          session_(session),
-          old_copies_(old_copies),
-          file_server_(file_server),
-          protections_(protections),
-          syscalls_(syscalls),
-          signals_(signals),
-          restorer_(restorer),
-          recovery_(recovery) {}
+    explicit IncomingMigration(const IncomingMigrationDeps& deps) : IncomingMigrationDeps(deps) {}
 
     void join(MigrationRegistry&);
     void on_leave(const LeaveFrame&);
@@ -98,26 +80,6 @@ private:
     void memory_is_whole(Process&);
     void go_on_who_is_due();
     void send_written(Process&, HomeTid);
-
-    const JobSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    JobStats& stats_;
-    SharedFiles& shared_;
-    KeptFiles& kept_;
-    ProcessTable& table_;
-    InheritedPages& inherited_;
-    const MigrationRegistry& registry_;
-    DeputyInjector& injector_;
-    JobReport& report_;
-    NodeSession& session_;
-    OldCopies& old_copies_;
-    FileServer& file_server_;
-    Protections& protections_;
-    SyscallServer& syscalls_;
-    SignalRouter& signals_;
-    ThreadRestorer& restorer_;
-    Recovery& recovery_;
 
     Alarm due_{loop_, [this] { go_on_who_is_due(); }};  // Fires when a process in early_ may resume.
     std::vector<HomePid> early_;                        // These have arrived, but their clocks are ahead of home's.

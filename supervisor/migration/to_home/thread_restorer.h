@@ -7,33 +7,26 @@
 
 namespace omx {
 
-class DeputyInjector;
-class Detacher;
-class FileRecalls;
-class IncomingMigration;
-class MigrationRegistry;
-class MigrationRequests;
-class ProcessTable;
 class StreamOutput;
-class SyscallServer;
 
-class ThreadRestorer {
+struct ThreadRestorerDeps {
+    FileRecalls& recalls_;
+    StreamOutput& output_;
+    ProcessTable& table_;
+    const MigrationRegistry& registry_;
+    DeputyInjector& injector_;
+    MigrationRequests& requests_;
+    SyscallServer& syscalls_;
+    Detacher& detacher_;
+    IncomingMigration& incoming_;
+};
+
+class ThreadRestorer : ThreadRestorerDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    ThreadRestorer(FileRecalls& recalls, StreamOutput& output, ProcessTable& table, const MigrationRegistry& registry,
-                   DeputyInjector& injector, MigrationRequests& requests, SyscallServer& syscalls, Detacher& detacher,
-                   IncomingMigration& incoming)
-        : recalls_(recalls),
-          output_(output),
-          table_(table),
-          registry_(registry),
-          injector_(injector),
-          requests_(requests),
-          syscalls_(syscalls),
-          detacher_(detacher),
-          incoming_(incoming) {}
+    explicit ThreadRestorer(const ThreadRestorerDeps& deps) : ThreadRestorerDeps(deps) {}
 
     void collect_at_home(Thread&);
     void note_sleeps(Process&);
@@ -44,16 +37,6 @@ public:
     void leave_blob(Thread&);
 
 private:
-    FileRecalls& recalls_;
-    StreamOutput& output_;
-    ProcessTable& table_;
-    const MigrationRegistry& registry_;
-    DeputyInjector& injector_;
-    MigrationRequests& requests_;
-    SyscallServer& syscalls_;
-    Detacher& detacher_;
-    IncomingMigration& incoming_;
-
     std::set<HomePid> behind_output_;
 };
 

@@ -7,27 +7,21 @@
 
 namespace omx {
 
-class DeputyInjector;
-class IncomingMigration;
-class MigrationRegistry;
-class NodeSession;
-class ProcessTable;
-class SignalRouter;
-class SyscallServer;
+struct DeferredWorkDeps {
+    Loop& loop_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    NodeSession& session_;
+    SyscallServer& syscalls_;
+    SignalRouter& signals_;
+    IncomingMigration& incoming_;
+};
 
-class DeferredWork {
+class DeferredWork : DeferredWorkDeps {
 public:
     using Thread = DeputyThread;
 
-    DeferredWork(Loop& loop, ProcessTable& table, DeputyInjector& injector, NodeSession& session,
-                 SyscallServer& syscalls, SignalRouter& signals, IncomingMigration& incoming)
-        : loop_(loop),
-          table_(table),
-          injector_(injector),
-          session_(session),
-          syscalls_(syscalls),
-          signals_(signals),
-          incoming_(incoming) {}
+    explicit DeferredWork(const DeferredWorkDeps& deps) : DeferredWorkDeps(deps) {}
 
     void join(MigrationRegistry&);
     void go_on_emptying(Thread&);
@@ -39,14 +33,6 @@ public:
 private:
     void look_at_errands();
     void takes_up_call(Thread&);
-
-    Loop& loop_;
-    ProcessTable& table_;
-    DeputyInjector& injector_;
-    NodeSession& session_;
-    SyscallServer& syscalls_;
-    SignalRouter& signals_;
-    IncomingMigration& incoming_;
 
     Alarm errands_look_{loop_, [this] { look_at_errands(); }};
     std::vector<HomePid> half_empty_;  // Processes whose deputies have work left.

@@ -7,55 +7,34 @@
 
 namespace omx {
 
-class DeputyInjector;
-class DeputyMappings;
-class Detacher;
-class FileServer;
-class FirstCheckpoints;
-class InheritedPages;
-struct JobSetup;
-struct JobStats;
-class KeptFiles;
-class MigrationRegistry;
-class MigrationRequests;
-class NodeSession;
-class OldCopies;
-class JobPolicy;
-class ProcessTable;
-class SignalRouter;
-class SyscallServer;
-class ThreadRestorer;
+struct OutgoingMigrationDeps {
+    const JobSetup& setup_;
+    Link& link_;
+    JobStats& stats_;
+    KeptFiles& kept_;
+    ProcessTable& table_;
+    InheritedPages& inherited_;
+    const MigrationRegistry& registry_;
+    JobPolicy& policy_;
+    DeputyInjector& injector_;
+    NodeSession& session_;
+    OldCopies& old_copies_;
+    MigrationRequests& requests_;
+    FileServer& file_server_;
+    DeputyMappings& mappings_;
+    SyscallServer& syscalls_;
+    SignalRouter& signals_;
+    Detacher& detacher_;
+    ThreadRestorer& restorer_;
+    FirstCheckpoints& first_checkpoints_;
+};
 
-class OutgoingMigration {
+class OutgoingMigration : OutgoingMigrationDeps {
 public:
     using Thread = DeputyThread;
     using Process = DeputyProcess;
 
-    OutgoingMigration(const JobSetup& setup, Link& link, JobStats& stats, KeptFiles& kept, ProcessTable& table,
-                      InheritedPages& inherited, const MigrationRegistry& registry, JobPolicy& policy,
-                      DeputyInjector& injector, NodeSession& session, OldCopies& old_copies,
-                      MigrationRequests& requests, FileServer& file_server, DeputyMappings& mappings,
-                      SyscallServer& syscalls, SignalRouter& signals, Detacher& detacher, ThreadRestorer& restorer,
-                      FirstCheckpoints& first_checkpoints)
-        : setup_(setup),
-          link_(link),
-          stats_(stats),
-          kept_(kept),
-          table_(table),
-          inherited_(inherited),
-          registry_(registry),
-          policy_(policy),
-          injector_(injector),
-          session_(session),
-          old_copies_(old_copies),
-          requests_(requests),
-          file_server_(file_server),
-          mappings_(mappings),
-          syscalls_(syscalls),
-          signals_(signals),
-          detacher_(detacher),
-          restorer_(restorer),
-          first_checkpoints_(first_checkpoints) {}
+    explicit OutgoingMigration(const OutgoingMigrationDeps& deps) : OutgoingMigrationDeps(deps) {}
 
     void join(MigrationRegistry&);
     std::vector<HomePid> who_leaves_with(HomePid, bool is_new_worker = false) const;
@@ -95,26 +74,6 @@ private:
     void has_left(Process&);
     void stay_here(Process&, const Reason&);
     std::string_view shares_no_more(const Departure&) const;
-
-    const JobSetup& setup_;
-    Link& link_;
-    JobStats& stats_;
-    KeptFiles& kept_;
-    ProcessTable& table_;
-    InheritedPages& inherited_;
-    const MigrationRegistry& registry_;
-    JobPolicy& policy_;
-    DeputyInjector& injector_;
-    NodeSession& session_;
-    OldCopies& old_copies_;
-    MigrationRequests& requests_;
-    FileServer& file_server_;
-    DeputyMappings& mappings_;
-    SyscallServer& syscalls_;
-    SignalRouter& signals_;
-    Detacher& detacher_;
-    ThreadRestorer& restorer_;
-    FirstCheckpoints& first_checkpoints_;
 
     // Processes whose memory is being sent.
     std::vector<HomePid> sending_;

@@ -7,6 +7,7 @@
 #include "protocol/syscalls/marshal.h"
 #include "protocol/event/loop.h"
 #include "protocol/transport/link.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/base/options/call_watch.h"
 #include "supervisor/base/options/steering.h"
 #include "supervisor/process/open_files/pid_view.h"

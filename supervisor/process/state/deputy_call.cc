@@ -178,7 +178,6 @@ void DeputyCall::note_wake_up(uint16_t restart) { current().woken = restart; }
 void DeputyCall::note_written(uint64_t bytes) { current().written += bytes; }
 void DeputyCall::note_deadline(std::chrono::steady_clock::time_point deadline) { current().over_at = deadline; }
 void DeputyCall::note_time_out(std::chrono::nanoseconds original) { current().given = original; }
-void DeputyCall::add_output(const OutPiece& piece) { current().call.outs.push_back(piece); }
 void DeputyCall::repost() { current().guest_op = 0; }
 
 void DeputyCall::note_child(HomeTid child) {

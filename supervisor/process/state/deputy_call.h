@@ -73,8 +73,6 @@ public:
     void note_deadline(std::chrono::steady_clock::time_point);
     void note_time_out(std::chrono::nanoseconds original);
     void note_child(HomeTid);
-    // The reply also carries these bytes to the guest's memory.
-    void add_output(const OutPiece&);
     // Only the guest's own operation is posted again.
     void repost();
     void step_aside(const SlotOp&, uint16_t restart);

@@ -11,8 +11,6 @@
 
 namespace omx {
 
-class ProcessTable;
-
 class DeputyInjector : public CallRunner {
 public:
     using Thread = DeputyThread;

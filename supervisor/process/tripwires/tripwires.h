@@ -8,9 +8,7 @@
 
 namespace omx {
 
-class DeputyInjector;
 class LibcPatch;
-class ProcessTable;
 struct MapsEntry;
 
 class Tripwires {

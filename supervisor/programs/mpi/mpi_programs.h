@@ -11,9 +11,7 @@
 
 namespace omx {
 
-class JobReport;
 class MpiLaunch;
-class WidePrograms;
 
 // Whether this child of a launcher will share no memory with the others.
 bool is_rank_over_tcp(HomePid);

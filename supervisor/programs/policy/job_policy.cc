@@ -61,15 +61,11 @@ Status steer(Steering& steering, std::string_view order) {
     return {};
 }
 
-JobPolicy::JobPolicy(const JobSetup& setup, Loop& loop, ProcessTable& table, DeputyInjector& injector,
-                     JobReport& report)
-    : setup_(setup),
-      table_(table),
-      injector_(injector),
-      report_(report),
-      rules_(setup.rules),
+JobPolicy::JobPolicy(const JobPolicyDeps& deps)
+    : JobPolicyDeps(deps),
+      rules_(setup_.rules),
       read_at_(monotonic_seconds()),
-      next_look_(loop, [this] { recall_forbidden(); }) {
+      next_look_(loop_, [this] { recall_forbidden(); }) {
     if (rules_.policy.has_program_rules()) next_look_.ring_in(kReloadEvery);
 }
 

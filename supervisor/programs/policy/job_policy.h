@@ -10,19 +10,23 @@
 
 namespace omx {
 
-class DeputyInjector;
-class JobReport;
-class ProcessTable;
-
 // Why the policy does not let a running process go to that node. Empty: it does.
 std::string why_forbidden(const Policy&, HomePid, Steering, const NodeName&);
 
 // Carries out the text of a `steer` request: lock, unlock, cpu, io, none, "memory BYTES", or nothing.
 Status steer(Steering&, std::string_view order);
 
-class JobPolicy {
+struct JobPolicyDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+};
+
+class JobPolicy : JobPolicyDeps {
 public:
-    JobPolicy(const JobSetup&, Loop&, ProcessTable&, DeputyInjector&, JobReport&);
+    explicit JobPolicy(const JobPolicyDeps&);
 
     // Otherwise the files are read once a second at most.
     void reread();
@@ -46,11 +50,6 @@ private:
     [[nodiscard]] NodeName own_node() const;
     bool fits_budgets(DeputyProcess&, const PlacementRules&);
     void recall_forbidden();
-
-    const JobSetup& setup_;
-    ProcessTable& table_;
-    DeputyInjector& injector_;
-    JobReport& report_;
 
     JobRules rules_;
     double read_at_;

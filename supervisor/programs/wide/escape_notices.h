@@ -7,9 +7,6 @@
 
 namespace omx {
 
-class JobReport;
-struct JobSetup;
-
 class EscapeNotices {
 public:
     EscapeNotices(const JobSetup& setup, JobReport& report) : setup_(setup), report_(report) {}

@@ -34,20 +34,12 @@ bool has_broken_output(HomePid pid) {
 
 }  // namespace
 
-AutomaticSaves::AutomaticSaves(JobSetup& setup, Loop& loop, Link& link, SupervisorGroup& group, ProcessTable& table,
-                               JobReport& report, NodeSession& session, ProcQueries& queries,
-                               std::function<void()> end_supervisor)
-    : setup_(setup),
-      loop_(loop),
-      link_(link),
-      group_(group),
-      table_(table),
-      report_(report),
-      session_(session),
+AutomaticSaves::AutomaticSaves(const AutomaticSavesDeps& deps, std::function<void()> end_supervisor)
+    : AutomaticSavesDeps(deps),
       end_supervisor_(std::move(end_supervisor)),
-      timer_(loop, [this] { start_saver(); }),
-      checks_(setup, loop, group, table, report, queries) {
-    if (setup.founds_job && setup.saves.every_s) timer_.ring_in(std::chrono::seconds(setup.saves.every_s));
+      timer_(loop_, [this] { start_saver(); }),
+      checks_({setup_, loop_, group_, table_, report_, queries_}) {
+    if (setup_.founds_job && setup_.saves.every_s) timer_.ring_in(std::chrono::seconds(setup_.saves.every_s));
 }
 
 AutomaticSaves::~AutomaticSaves() {

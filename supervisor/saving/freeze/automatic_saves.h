@@ -18,10 +18,20 @@ struct DeputyThread;
 class Link;
 class NodeSession;
 
-class AutomaticSaves {
+struct AutomaticSavesDeps {
+    JobSetup& setup_;
+    Loop& loop_;
+    Link& link_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    JobReport& report_;
+    NodeSession& session_;
+    ProcQueries& queries_;
+};
+
+class AutomaticSaves : AutomaticSavesDeps {
 public:
-    AutomaticSaves(JobSetup&, Loop&, Link&, SupervisorGroup&, ProcessTable&, JobReport&, NodeSession&, ProcQueries&,
-                   std::function<void()> end_supervisor);
+    AutomaticSaves(const AutomaticSavesDeps&, std::function<void()> end_supervisor);
     ~AutomaticSaves();
     AutomaticSaves(const AutomaticSaves&) = delete;
     AutomaticSaves& operator=(const AutomaticSaves&) = delete;
@@ -58,13 +68,6 @@ private:
     void hear_saver();
     void finish();
 
-    JobSetup& setup_;
-    Loop& loop_;
-    Link& link_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    JobReport& report_;
-    NodeSession& session_;
     std::function<void()> end_supervisor_;
 
     std::map<Signal, KnownProcess> held_;

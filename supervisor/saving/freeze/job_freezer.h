@@ -5,41 +5,37 @@
 #include <set>
 
 #include "protocol/event/alarm.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/links/control/job_status.h"
 #include "supervisor/saving/freeze/process_dump.h"
 
 namespace omx {
 
-class AutomaticSaves;
-class Control;
-class JobReport;
+struct JobFreezerDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    Control& control_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    DeputyInjector& injector_;
+    JobReport& report_;
+    OutgoingMigration& outgoing_;
+    AutomaticSaves& automatic_;
+};
 
-class OutgoingMigration;
-class ProcessTable;
-class SupervisorGroup;
-
-class JobFreezer {
+class JobFreezer : JobFreezerDeps {
 public:
     struct Hooks {
         std::function<QueueStanding(HomePid)> queue_standing_of;
         std::function<void()> end_supervisor;
     };
 
-    JobFreezer(const JobSetup& setup, Loop& loop, Control& control, SupervisorGroup& group, ProcessTable& table,
-               DeputyInjector& injector, JobReport& report, OutgoingMigration& outgoing, AutomaticSaves& automatic,
-               Hooks hooks)
-        : setup_(setup),
-          control_(control),
-          group_(group),
-          table_(table),
-          injector_(injector),
-          report_(report),
-          outgoing_(outgoing),
-          automatic_(automatic),
+    JobFreezer(const JobFreezerDeps& deps, Hooks hooks)
+        : JobFreezerDeps(deps),
           hooks_(std::move(hooks)),
-          streams_(setup.founds_job ? standard_streams_of(setup.identity.pid) : StandardStreams()),
-          next_look_(loop, [] {}) {}
+          streams_(setup_.founds_job ? standard_streams_of(setup_.identity.pid) : StandardStreams()),
+          next_look_(loop_, [] {}) {}
 
     // Returns false if the request is none of its own.
     bool answers(uint64_t client, const AskFrame&);
@@ -60,14 +56,6 @@ private:
     void thaw_threads();
     bool send_back();
 
-    const JobSetup& setup_;
-    Control& control_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    DeputyInjector& injector_;
-    JobReport& report_;
-    OutgoingMigration& outgoing_;
-    AutomaticSaves& automatic_;
     Hooks hooks_;
 
     uint64_t client_ = 0;

@@ -7,8 +7,6 @@
 
 namespace omx {
 
-class DeputyInjector;
-
 // The wait status of each stopped thread. A dump leaves the thread as it was, in another stop.
 using ThreadStops = std::map<HomeTid, int>;
 

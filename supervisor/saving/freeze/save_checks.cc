@@ -32,17 +32,9 @@ Result<UniqueFd> spawn_saver(const JobSetup& setup, SaverOrder::Task task, const
     return std::move(ours);
 }
 
-SaveChecks::SaveChecks(const JobSetup& setup, Loop& loop, SupervisorGroup& group, ProcessTable& table,
-                       JobReport& report, ProcQueries& queries)
-    : setup_(setup),
-      loop_(loop),
-      group_(group),
-      table_(table),
-      report_(report),
-      queries_(queries),
-      timer_(loop, [this] { check(); }) {
-    if (!setup.founds_job || setup.saves.file.empty()) return;
-    streams_ = standard_streams_of(setup.identity.pid);
+SaveChecks::SaveChecks(const SaveChecksDeps& deps) : SaveChecksDeps(deps), timer_(loop_, [this] { check(); }) {
+    if (!setup_.founds_job || setup_.saves.file.empty()) return;
+    streams_ = standard_streams_of(setup_.identity.pid);
     schedule();
 }
 

@@ -5,19 +5,23 @@
 #include <set>
 
 #include "protocol/event/alarm.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/saving/freeze/freeze_requests.h"
 
 namespace omx {
 
-class JobReport;
-struct JobSetup;
-class ProcessTable;
-class ProcQueries;
-class SupervisorGroup;
+struct SaveChecksDeps {
+    const JobSetup& setup_;
+    Loop& loop_;
+    SupervisorGroup& group_;
+    ProcessTable& table_;
+    JobReport& report_;
+    ProcQueries& queries_;
+};
 
-class SaveChecks {
+class SaveChecks : SaveChecksDeps {
 public:
-    SaveChecks(const JobSetup&, Loop&, SupervisorGroup&, ProcessTable&, JobReport&, ProcQueries&);
+    explicit SaveChecks(const SaveChecksDeps&);
     ~SaveChecks() { stop(); }
     SaveChecks(const SaveChecks&) = delete;
     SaveChecks& operator=(const SaveChecks&) = delete;
@@ -36,13 +40,6 @@ private:
     void check();
     void hear_checker();
     void say_once(std::string_view state, const std::string& reason);
-
-    const JobSetup& setup_;
-    Loop& loop_;
-    SupervisorGroup& group_;
-    ProcessTable& table_;
-    JobReport& report_;
-    ProcQueries& queries_;
 
     StandardStreams streams_{};
     std::chrono::seconds pause_{1};

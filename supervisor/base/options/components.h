@@ -1,0 +1,71 @@
+// Declares the members of Job that other components refer to. Only code that calls one includes its header.
+#pragma once
+
+namespace omx {
+
+class AutomaticSaves;
+class CallGuard;
+class CheckpointPlanner;
+class Checkpointer;
+class Control;
+class DeferredStops;
+class DeferredWork;
+class DelegationServer;
+class DeputyHandovers;
+class DeputyInjector;
+class DeputyMappings;
+class DeputyStops;
+class Detacher;
+class Dispatcher;
+class EscapeNotices;
+class Evictions;
+class ExecPlacement;
+class ExposureWatch;
+class FamilyStores;
+class FileRecalls;
+class FileServer;
+class FirstCheckpoints;
+class GroupRole;
+class Handovers;
+class HomeProcfs;
+class IncomingMigration;
+class InheritedPages;
+class JobBalancing;
+class JobPolicy;
+class JobReport;
+struct JobSetup;
+struct JobStats;
+class KeptFiles;
+class LateWrites;
+class Lifecycle;
+class Losses;
+class MetadataServer;
+class MigrationRegistry;
+class MigrationRequests;
+class MoveOrders;
+class MpiPrograms;
+class NodeSession;
+class NodeSupervisors;
+class OldCopies;
+class OneWayFailures;
+class OutgoingMigration;
+class ProcQueries;
+class ProcessTable;
+class ProgramStart;
+class Protections;
+class Recovery;
+class RelaySource;
+class Residents;
+class SchedulingSync;
+class SharedFiles;
+class SignalRouter;
+class StayLog;
+class SupervisorGroup;
+class SyscallServer;
+class Tasks;
+class Termination;
+class ThreadRestorer;
+class UsageWatch;
+class WidePrograms;
+
+}  // namespace omx
