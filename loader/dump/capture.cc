@@ -87,8 +87,7 @@ Status capture_status(const ProcDir& process, Image& image) {
 
 Status capture_limits(const ProcDir& process, Image& image) {
     auto text = OMX_VALUE(process.read_text("limits"));
-    auto core = OMX_VALUE(core_limit(text));
-    image.core = core;
+    image.core = OMX_VALUE(core_limit(text));
     auto& l = image.limits;
     OMX_TRY(parse_limit(text, "Max address space", l.as_soft, l.as_hard));
     OMX_TRY(parse_limit(text, "Max data size", l.data_soft, l.data_hard));

@@ -25,7 +25,6 @@
 #include "remote/forwarding/time/timekeeper.h"
 #include "remote/lifecycle/clone_queue.h"
 #include "remote/links/home/home_session.h"
-#include "remote/links/home/one_way_calls.h"
 #include "remote/migration/migration_destination.h"
 #include "remote/migration/migration_source.h"
 #include "remote/process/records/guest_injector.h"
@@ -396,7 +395,6 @@ void Restorer::start_image(Thread& t) {
     if (p.arrival && !p.arrival->lazy.empty()) return mappings_.watch_arrivals_files(p);
     if (p.arrival) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, {}});
     link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
-    one_way_.tell_signals_are_here(p);             // This stop has taken along an interrupt for a ping.
     send_home_if_unwelcome(p, is_exec);
     injector_.resume(t);
 }

@@ -31,8 +31,7 @@ Status GuestAccounts::start(const Settings& settings) {
     auto own = own_cgroups();
     tasks_left_ = tasks_left(own);
     auto tasks = task_limits(settings, tasks_left_);
-    auto board = OMX_VALUE(TaskBoard::make(kMostSessions, tasks));
-    board_ = std::move(board);
+    board_ = OMX_VALUE(TaskBoard::make(kMostSessions, tasks));
     limits_ = settings.memory;
     limiter_ = MemoryLimiter(limits_);
     // The timer takes its descriptor now, because none may be left when a job comes.

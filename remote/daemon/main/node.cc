@@ -177,8 +177,7 @@ Status Node::start() {
     bool has_key = !options_.insecure && KeyStore::of_user().is_member();
     auto address = OMX_VALUE(permitted_address(options_, has_key));
     if (options_.low_latency) {
-        auto held = OMX_VALUE(hold_latency());
-        latency_ = std::move(held);
+        latency_ = OMX_VALUE(hold_latency());
     }
     auto set = stop_signals();
     sigaddset(&set, SIGCHLD);
@@ -192,8 +191,7 @@ Status Node::start() {
     pieces_.start();
     if (has_key && !address.is_unix) OMX_TRY(open_gate());
     make_spare();                              // before anybody can see that we listen
-    auto listener = OMX_VALUE(has_key && options_.listen.empty() ? listen_on_free_port(address, KeyStore::of_user()) : listen_when_free(address));
-    listener_ = std::move(listener);
+    listener_ = OMX_VALUE(has_key && options_.listen.empty() ? listen_on_free_port(address, KeyStore::of_user()) : listen_when_free(address));
     if (options_.starter < 0) admin_.check_sandbox();
     admin_.follow_rules();
     OMX_TRY(cluster_.start(listener_.get()));

@@ -123,8 +123,7 @@ Status adapt_to_home(WorkerSetup& worker, const Hello& home, const Hello& ours, 
     CpuNumbers homes{foregoes(options, "cpu-numbers") ? 1 : home.cpus, home.memory_nodes};
     worker.scheduling->keep_within(homes);
     if (!worker.scheduling->needs_folding()) return {};
-    auto filter = OMX_VALUE(build_filter(true, worker.uses_stops));
-    worker.filter = std::move(filter);
+    worker.filter = OMX_VALUE(build_filter(true, worker.uses_stops));
     worker.numbering = std::make_unique<CpuNumbering>(homes);
     worker.clocks.fold_cpu_numbers(homes.cpus, homes.memory_nodes);
     return {};
@@ -224,19 +223,16 @@ Result<WorkerSetup> lock_in(const SessionSetup& setup, const NodeOptions& option
     if (!lazily) OMX_DEBUG("big files are fetched whole: {}", lazily.error().what);
     w.userfaultfd = lazily && !foregoes(options, "userfaultfd");
     w.lazy_above = options.lazy_above, w.lazy_bytes = options.lazy_bytes;
-    auto scheduling = OMX_VALUE(SchedulingHere::of_this_node(options.all_cpus));
-    w.scheduling = std::move(scheduling);
+    w.scheduling = OMX_VALUE(SchedulingHere::of_this_node(options.all_cpus));
     w.guest_nice = options.guest_nice;
     if (w.guest_nice) w.scheduling->keep_nicer_than(w.guest_nice);
     OMX_TRY(enter_empty_root());
     w.ns_last_pid.reset(open("/proc/sys/kernel/ns_last_pid", O_WRONLY | O_CLOEXEC));
     if (!w.ns_last_pid) return fail_errno("can't open ns_last_pid (a kernel without CONFIG_CHECKPOINT_RESTORE?)");
     auto offsets = OMX_VALUE(unshare_time());
-    auto clocks = OMX_VALUE(GuestClocks::make(std::move(offsets), options.test_skew[0]));
-    w.clocks = std::move(clocks);
+    w.clocks = OMX_VALUE(GuestClocks::make(std::move(offsets), options.test_skew[0]));
     w.uses_stops = foregoes(options, "killable-recv") || !notifications_are_reliable();
-    auto filter = OMX_VALUE(build_filter(false, w.uses_stops));
-    w.filter = std::move(filter);
+    w.filter = OMX_VALUE(build_filter(false, w.uses_stops));
     OMX_TRY(drop_privileges());
     OMX_TRY(choose_next_id(w.ns_last_pid.get(), 300));          // proves that we may, before anybody relies on it
     std::vector<int> keep{w.ns_last_pid.get(), report, w.clocks.offsets(), w.clocks.pages()};

@@ -66,8 +66,7 @@ Status SharedCopies::begin_large(File& f) {
     if (f.filled || f.key.bytes <= kMaxSharedBytes) return fail("home sent a part of a shared file");
     if (std::max(bytes, f.key.bytes) > memory_status(HomePid(getpid())).available / 3)
         return fail("a shared mapping needs three times its size on a node, and this one has less memory");
-    auto twin = OMX_VALUE(LargeTwin::make(f.key.bytes));
-    f.large = std::move(twin);
+    f.large = OMX_VALUE(LargeTwin::make(f.key.bytes));
     ask_for_content(f);
     return {};
 }

@@ -50,7 +50,7 @@ bool is_sound(const Grant& grant) {
 Delegations::Delegations(const DelegationsDeps& deps, Hooks hooks)
     : DelegationsDeps(deps),
       hooks_(std::move(hooks)),
-      outbox_(loop_, [&link_] { link_.send_leader(); }),
+      outbox_(loop_, [this] { link_.send_leader(); }),
       pipes_(loop_, guests_, outbox_,
              {std::bind_front(&Delegations::answer, this), std::bind_front(&Delegations::forward, this),
               hooks_.end_loans}),

@@ -16,8 +16,7 @@ namespace omx {
 
 Status FastPath::prepare() {
     if (setup_.lanes == "off") return {};
-    auto code = OMX_VALUE(island_file());
-    island_code_ = std::move(code);
+    island_code_ = OMX_VALUE(island_file());
     island_news_.reset(memfd_create("omxsup-news", MFD_CLOEXEC));
     if (!island_news_ || ftruncate(island_news_.get(), sizeof(omx_news)) < 0) return fail_errno("memfd_create");
     void* p = mmap(nullptr, sizeof(omx_news), PROT_READ | PROT_WRITE, MAP_SHARED, island_news_.get(), 0);

@@ -130,8 +130,7 @@ Status write_frozen(const JobCut& cut, SavedJob& job, FileContents& files, Outsi
     OMX_TRY(files.write(writer, meter));
     job.notes.shared_outputs = files.shared_outputs(outside);
     meter.begin("its directories are searched");
-    auto search = OMX_VALUE(note_closed_files(job, meter));
-    job.notes.search = std::move(search);
+    job.notes.search = OMX_VALUE(note_closed_files(job, meter));
     meter.begin("its memory is written", expected_bytes);
     for (auto& [process, memory] : memories) OMX_TRY(memory.write(*process, writer, meter));
     return {};

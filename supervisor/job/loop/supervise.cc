@@ -288,12 +288,9 @@ Status make_supervisor(Start& start, SupervisorMemory memory) {
 }
 
 Status open_outputs(const RunOptions& o, Descriptors& d) {
-    auto stats = OMX_VALUE(open_output(o.stats), trace = open_output(o.trace));
-    if (!trace) return std::unexpected(trace.error());
-    auto timeline = OMX_VALUE(open_output(o.timeline));
-    d.timeline = std::move(timeline);
-    d.stats = std::move(stats);
-    d.trace = std::move(*trace);
+    d.stats = OMX_VALUE(open_output(o.stats));
+    d.trace = OMX_VALUE(open_output(o.trace));
+    d.timeline = OMX_VALUE(open_output(o.timeline));
     auto& given = o.balancing;
     for (auto [fd, copy] : {std::pair(given.messages, &d.messages), {given.stats, &d.stats}, {given.trace, &d.trace}, {given.tie, &d.tie},
                             {o.save_claim, &d.save_claim}})

@@ -48,8 +48,7 @@ SupervisorGroup::~SupervisorGroup() {
 }
 
 Status SupervisorGroup::found() {
-    auto table = OMX_VALUE(SupervisorTable::create());
-    table_ = std::move(table);
+    table_ = OMX_VALUE(SupervisorTable::create());
     table_->raise_most_cpus(most_cpus_);
     // Yama lets the leader's descendants trace a process that has named the leader, so orphans must stay descendants.
     prctl(PR_SET_CHILD_SUBREAPER, 1);

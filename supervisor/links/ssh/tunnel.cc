@@ -68,8 +68,7 @@ public:
 private:
     Status open() {
         auto address = OMX_VALUE(Address::parse(tunnel_address(id_, place_)));
-        auto listener = OMX_VALUE(listen_on(address));
-        listener_ = std::move(listener);
+        listener_ = OMX_VALUE(listen_on(address));
         // ssh can prompt only from the terminal's foreground process group.
         bool prompts = has_terminal();
         if (!prompts) setsid();

@@ -126,8 +126,7 @@ Status RelayTarget::pass_image(Arrival& arrival, View body, const std::vector<Re
     for (size_t i = 0; i < files.size(); i++) {
         auto& key = image.files.at(i);
         if (key.device == 0) key.inode = file_server_.next_handle()++;  // Memory that it could share.
-        auto named = OMX_VALUE(files[i].file ? register_file(arrival.pid, files[i]) : key);
-        key = named;
+        key = OMX_VALUE(files[i].file ? register_file(arrival.pid, files[i]) : key);
     }
     OMX_TRY(PidView(arrival.pid).add_to(image));
     auto renamed = to_bytes(image);

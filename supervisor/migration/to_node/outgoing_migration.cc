@@ -119,8 +119,7 @@ Status OutgoingMigration::take_image(Process& p) {
     d.all_own = d.capture.own;
     d.in_place = d.precopy.settle(d.capture.own, d.capture.watched, d.capture.image.regions);
     auto& image = d.capture.image;
-    auto timers = OMX_VALUE(cpu_timers_of(p));
-    image.cpu_timers = std::move(timers);
+    image.cpu_timers = OMX_VALUE(cpu_timers_of(p));
     for (auto& memory : d.capture.memory) {
         auto [name, is_new] = d.company->memory.try_emplace(memory.id, file_server_.next_handle());
         if (is_new) file_server_.next_handle()++;

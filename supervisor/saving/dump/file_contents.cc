@@ -149,10 +149,9 @@ Status FileContents::write_data_file(SavedDataFile& data, Source& source, SaveWr
     // A store through a mapping need not change any time stamp.
     data.stamp.is_distinct &= !data.is_output;
     auto before = earlier_.find(data.path.text());
-    auto digest = OMX_VALUE(before != earlier_.end() && before->second->stamp.proves_unchanged(stamp) && !data.is_output
+    data.digest = OMX_VALUE(before != earlier_.end() && before->second->stamp.proves_unchanged(stamp) && !data.is_output
                                 ? before->second->digest
                                 : checksum_of_file(source.file.get(), stamp.bytes, meter));
-    data.digest = digest;
     data.has_copy = stamp.bytes <= kSmallFileBytes && lies_below(data.path.text(), {"/tmp/", "/dev/shm/", "/run/"});
     data.has_copy |= data.is_output && is_shared_memory_file(data.path.text());
     if (auto path = data.path.text();
