@@ -220,9 +220,7 @@ def case_a_number_that_home_cannot_open_is_not_given_to_another_file(ctx):
 
 
 def case_an_offset_reaches_home_when_the_supervisor_has_no_descriptor_left(ctx):
-    process, _ = started(ctx, ctx.stage.words("remote", [stepper(ctx), *"warm open spin spin skip wait".split()]))
-    go_on(process, "spin")  # For the first signal the supervisor has to read the process's actions.
-    next_line(ctx, process)
+    process, _ = started(ctx, ctx.stage.words("remote", [stepper(ctx), *"warm open spin skip wait".split()]))
     supervisor = supervisor_of(process.pid)
     before = re.search(r"open files\s+(\d+)", pathlib.Path(f"/proc/{supervisor}/limits").read_text())[1]
     set_limit(ctx, supervisor, 0)

@@ -86,8 +86,8 @@ def frame(kind, body, seen=0):
     return struct.pack("<IHHQ", len(body), kind, seen, 0) + body
 version = int(sys.argv[2])
 join = struct.pack("<I", version) + b"T" * 16 + struct.pack("<Q", 1)
-said = {"wrong token": frame(52, join), "wrong version": frame(52, b"!" * 28), "short join": frame(52, join[:-1]),
-        "long join": frame(52, join + b"x"), "call": frame(10, b""), "a count": frame(1, b"", 1), "HTTP": b"GET / HTTP/1.1\\r\\n" * 2,
+said = {"wrong token": frame(81, join), "wrong version": frame(81, b"!" * 28), "short join": frame(81, join[:-1]),
+        "long join": frame(81, join + b"x"), "call": frame(10, b""), "a count": frame(1, b"", 1), "HTTP": b"GET / HTTP/1.1\\r\\n" * 2,
         "zeroes": bytes(1000)}
 for what, data in said.items():
     if not is_closed(data):

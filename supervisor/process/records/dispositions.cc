@@ -14,6 +14,8 @@ static bool may_have_lost_trap_action(const DeputyProcess& p) {
 
 Disposition disposition(DeputyProcess& p, int signal) {
     const TaskStatus status(p.pid);
+    // Without a descriptor to read that with, the signal is passed on, and the kernel that runs the program decides.
+    if (!status.exists() && signal != SIGKILL && !stops_by_default(signal)) return Disposition::handled;
     if ((status.mask("SigIgn") | p.used_up) & bit(signal)) return Disposition::ignored;
     if (status.mask("SigCgt") & bit(signal)) return Disposition::handled;
     if (signal == SIGTRAP && may_have_lost_trap_action(p))
