@@ -3,17 +3,15 @@
 #include <chrono>
 #include <ctime>
 
-namespace omx {
+#include "protocol/base/time_units.h"
 
-inline std::chrono::nanoseconds as_nanoseconds(const timespec& time) {
-    return std::chrono::seconds(time.tv_sec) + std::chrono::nanoseconds(time.tv_nsec);
-}
+namespace omx {
 
 // Zero if there is no such clock.
 inline std::chrono::nanoseconds read_clock(clockid_t clock) {
     timespec time{};
     clock_gettime(clock, &time);
-    return as_nanoseconds(time);
+    return std::chrono::nanoseconds(in_ns(time));
 }
 
 inline std::chrono::nanoseconds thread_cpu_time() { return read_clock(CLOCK_THREAD_CPUTIME_ID); }

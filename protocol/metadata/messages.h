@@ -3,8 +3,7 @@
 #pragma once
 #include <sys/sysmacros.h>
 
-#include <ratio>
-
+#include "protocol/base/time_units.h"
 #include "protocol/metadata/names.h"
 #include "protocol/wire/codec.h"
 #include "protocol/wire/frames.h"
@@ -106,7 +105,6 @@ using FromNode = std::variant<FetchContent, NoteRead, NoteMapped, Release, NoteO
 
 inline View as_view(std::string_view text) { return std::as_bytes(std::span(text)); }
 inline std::string as_text(View bytes) { return {reinterpret_cast<const char*>(bytes.data()), bytes.size()}; }
-inline int64_t in_ns(const timespec& time) { return time.tv_sec * std::nano::den + time.tv_nsec; }
 
 inline FileKey key_of(const struct stat& facts, FileTraits traits) {
     return {.device = facts.st_dev,

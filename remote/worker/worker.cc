@@ -1,4 +1,5 @@
 #include "protocol/recorder/flight_recorder.h"
+#include "protocol/base/clocks.h"
 #include "remote/worker/worker.h"
 #include "protocol/transport/dispatch.h"
 
@@ -9,7 +10,6 @@
 #include <csignal>
 
 #include "loader/os/scheduling.h"
-#include "protocol/base/thread_time.h"
 #include "protocol/transport/pass_socket.h"
 #include "protocol/wire/kill_kind.h"
 #include "remote/base/debug.h"
@@ -166,7 +166,7 @@ void Worker::on_clock(const ClockFrame& frame) {
     clocks_.heard(frame);
     bool more = !clocks_.settled() && (clocks_.gap().samples() < kQuestionsAtFirst || !clocks_.may_settle());
     unsigned at_work = setup_.load ? std::max(1u, load_.runnable()) - 1 : 0;                  // but for us
-    if (more || !frame.asked) link_.send(FrameType::clock_ask, thread_cpu_microseconds(), ClockAsk{clocks_.now(), at_work});
+    if (more || !frame.asked) link_.send(FrameType::clock_ask, thread_cpu_time() / std::chrono::microseconds(1), ClockAsk{clocks_.now(), at_work});
     OMX_DEBUG("home's clock is {} ns ahead, within {} ns", clocks_.gap().ahead(), clocks_.gap().uncertainty());
     if (clocks_.settled() || !clocks_.may_settle()) return;
     destination_.take_early_expects();

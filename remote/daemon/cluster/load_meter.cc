@@ -9,6 +9,7 @@
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/monotonic.h"
+#include "protocol/base/time_units.h"
 #include "remote/daemon/admin/guest_list.h"
 
 namespace omx {
@@ -168,7 +169,7 @@ float LoadMeter::measure_others_cpu(const std::set<HomePid>& tree, double now) {
     if (now - others_measured_ < kMinIntervalS) return others_cpu_;
     auto others = static_cast<double>(ticks_.of_tasks) - static_cast<double>(ticks_with_children(HomePid(getpid())));
     for (auto pid : tree) others -= static_cast<double>(ticks_with_children(pid));
-    double used_s = (others - std::exchange(others_ticks_, others)) / static_cast<double>(sysconf(_SC_CLK_TCK));
+    double used_s = ticks_in_seconds(others - std::exchange(others_ticks_, others));
     double since = std::exchange(others_measured_, now);
     others_cpu_ = since > 0 ? static_cast<float>(std::max(0.0, used_s / (now - since))) : 0;
     return others_cpu_;

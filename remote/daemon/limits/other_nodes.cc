@@ -8,6 +8,7 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/time_units.h"
 
 namespace omx {
 namespace {
@@ -102,7 +103,7 @@ void OtherNodes::skip() {
 float OtherNodes::Usage::update(uint64_t ticks_now, float first_guess, double now) {
     constexpr double kMinIntervalS = 0.1;
     if (measured && now - *measured < kMinIntervalS) return cpu;
-    double used_s = static_cast<double>(ticks_now - ticks) / static_cast<double>(sysconf(_SC_CLK_TCK));
+    double used_s = ticks_in_seconds(ticks_now - ticks);
     cpu = measured && ticks_now >= ticks ? static_cast<float>(used_s / (now - *measured)) : first_guess;
     measured = now;
     ticks = ticks_now;

@@ -29,7 +29,7 @@ std::optional<PageDigest> content_of(const UniqueFd& file, int64_t bytes) {
 }  // namespace
 
 InputFiles::State InputFiles::State::of(const struct stat& facts) {
-    return {{facts.st_dev, facts.st_ino}, facts.st_size, cache::in_ns(facts.st_mtim), cache::in_ns(facts.st_ctim)};
+    return {{facts.st_dev, facts.st_ino}, facts.st_size, in_ns(facts.st_mtim), in_ns(facts.st_ctim)};
 }
 
 std::string InputFiles::Input::path_from_here(HomePid reader) const {

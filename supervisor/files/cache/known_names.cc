@@ -315,7 +315,7 @@ bool KnownNames::tell_directory(const std::string& path, const Wish& wish) {
     told.extras = StatxExtras::of(place.get(), *told.facts);
     told.traits.is_stamped_by_reads = files_.is_stamped_by_reads(d->mount, *told.facts);
     if (!d->has_facts) d->accessed = told.facts->st_atim;
-    if (!d->has_facts) d->changed_ns = cache::in_ns(told.facts->st_ctim);
+    if (!d->has_facts) d->changed_ns = in_ns(told.facts->st_ctim);
     if (!told.entries.empty() && (d->is_listed || list(path, told.entries))) told.pin = d->pin = pins_.add(std::move(place));
     else told.entries.clear();
     if (wish.permissions) d->permits = permissions_for(way.text());

@@ -52,8 +52,8 @@ bool read_beginning(int fd, size_t bytes, int64_t& ctime_ns, Bytes& content) {
     content.resize(bytes);
     if (fstat(fd, &before) < 0 || pread(fd, content.data(), bytes, 0) != std::ssize(content) || fstat(fd, &after) < 0)
         return false;
-    ctime_ns = cache::in_ns(after.st_ctim);
-    return ctime_ns == cache::in_ns(before.st_ctim) && before.st_size == after.st_size;
+    ctime_ns = in_ns(after.st_ctim);
+    return ctime_ns == in_ns(before.st_ctim) && before.st_size == after.st_size;
 }
 
 Bytes read_entries(int directory, size_t most_bytes, bool keeps_access_time) {
@@ -87,8 +87,7 @@ void add_content(cache::Opened& opened, int fd, Bytes& storage) {
         if (bytes == 0 || !read_beginning(fd, bytes, ctime_ns, storage)) return;
     }
     struct stat now{};
-    if (fstat(fd, &now) < 0 || now.st_size != opened.facts.st_size ||
-        cache::in_ns(now.st_ctim) != cache::in_ns(opened.facts.st_ctim))
+    if (fstat(fd, &now) < 0 || now.st_size != opened.facts.st_size || in_ns(now.st_ctim) != in_ns(opened.facts.st_ctim))
         return;
     opened.facts = now;
     opened.content = storage;

@@ -9,6 +9,7 @@
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/clocks.h"
+#include "protocol/base/time_units.h"
 #include "protocol/base/words.h"
 #include "supervisor/process/records/deputies.h"
 #include "supervisor/process/records/program_traits.h"
@@ -108,8 +109,7 @@ ProgramRun run_at_home(HomePid pid, float cpu_s) {
     constexpr int kChildrensFaults = 11, kChildrensSystem = 17;
     TaskStat stat(pid);
     auto io = IoCounters::of(pid);
-    double system_s = static_cast<double>(stat[TaskStat::system] + stat[kChildrensSystem]) /
-                      static_cast<double>(sysconf(_SC_CLK_TCK));
+    double system_s = ticks_in_seconds(stat[TaskStat::system] + stat[kChildrensSystem]);
     auto faults = static_cast<double>(stat[TaskStat::minor_faults] + stat[kChildrensFaults]);
     // Tasks share the pages of mapped files, which the kernel counts as available.
     TaskStatus status(pid);

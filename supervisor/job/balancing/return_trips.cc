@@ -7,6 +7,7 @@
 #include "loader/image/image_check.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/time_units.h"
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/files/procfs/proc_queries.h"
@@ -129,7 +130,7 @@ void ReturnTrips::on_sample(HomePid pid, const std::optional<std::string>& stat)
     auto& trip = found->second;
     auto accesses = stats_.calls.find(SYS_futex);
     Sample now{p->calls, accesses == stats_.calls.end() ? 0 : accesses->second.count,
-               static_cast<double>(TaskStat(*stat)[TaskStat::user]) / static_cast<double>(sysconf(_SC_CLK_TCK))};
+               ticks_in_seconds(TaskStat(*stat)[TaskStat::user])};
     auto before = std::exchange(trip.sample, now).value_or(now);
     auto calls = now.calls - before.calls;
     bool is_hampered = 2 * (now.accesses - before.accesses) > calls &&

@@ -10,6 +10,7 @@
 #include "loader/pages/family.h"
 #include "loader/tracing/asleep.h"
 #include "protocol/base/clocks.h"
+#include "protocol/base/time_units.h"
 #include "supervisor/checkpoints/pages/locked_pages.h"
 #include "supervisor/checkpoints/pages/secrecy.h"
 
@@ -20,9 +21,9 @@ constexpr int kThreadsField = 20;
 constexpr double kMinIntervalS = 0.2;
 constexpr float kBusy = 0.1F, kBigBytes = 32.0F * (1 << 20);
 
-double seconds(uint64_t ticks) { return static_cast<double>(ticks) / static_cast<double>(sysconf(_SC_CLK_TCK)); }
-
-double age_of(const TaskStat& stat) { return as_seconds(read_clock(CLOCK_BOOTTIME)) - seconds(stat[TaskStat::began]); }
+double age_of(const TaskStat& stat) {
+    return as_seconds(read_clock(CLOCK_BOOTTIME)) - ticks_in_seconds(stat[TaskStat::began]);
+}
 
 }  // namespace
 
@@ -87,8 +88,8 @@ void UsageSampler::sample_at_home(Entry& entry, double now) {
     TaskStat stat(text);
     auto& report = entry.report;
     Counters counters{.time = now,
-                      .user_s = seconds(stat[TaskStat::user]),
-                      .system_s = seconds(stat[TaskStat::system]),
+                      .user_s = ticks_in_seconds(stat[TaskStat::user]),
+                      .system_s = ticks_in_seconds(stat[TaskStat::system]),
                       .faults = static_cast<double>(stat[TaskStat::minor_faults])};
     auto& last = entry.last;
     if (last && !is_runnable(text) && counters.user_s == last->user_s && counters.system_s == last->system_s &&
@@ -130,13 +131,13 @@ void UsageSampler::sample_at_home(Entry& entry, double now) {
 ProcessUsage UsageSampler::usage_at_home(const Counters& from, const Counters& to) {
     double user_s = to.user_s - from.user_s, system_s = to.system_s - from.system_s, ticked_s = user_s + system_s;
     // The threads' exact times miss those that have ended. The process's are whole, but come in ticks.
-    double cpu_s = std::max(to.running_s - from.running_s, ticked_s - seconds(2));
+    double cpu_s = std::max(to.running_s - from.running_s, ticked_s - ticks_in_seconds(2));
     auto rate = [interval_s = to.time - from.time](double amount) { return static_cast<float>(amount / interval_s); };
     return {.demand = rate(std::max(cpu_s, to.runnable_s - from.runnable_s)),
             .cpu = rate(cpu_s),
             .user_cpu = rate(ticked_s > 0 ? cpu_s * user_s / ticked_s : cpu_s),
-            .calls = rate(
-                std::max(to.calls - from.calls, calls_in(system_s - seconds(1), ticked_s, to.faults - from.faults))),
+            .calls = rate(std::max(to.calls - from.calls,
+                                   calls_in(system_s - ticks_in_seconds(1), ticked_s, to.faults - from.faults))),
             .bytes = rate(to.bytes - from.bytes)};
 }
 
@@ -146,8 +147,8 @@ void UsageSampler::on_remote_stat(HomePid pid, std::string_view text, double now
     auto& [process, last, report, detail, shared, is_grouped, kinship, secrets] = found->second;
     TaskStat stat{std::string(text)};
     Counters counters{.time = now,
-                      .user_s = seconds(stat[TaskStat::user]),
-                      .system_s = seconds(stat[TaskStat::system]),
+                      .user_s = ticks_in_seconds(stat[TaskStat::user]),
+                      .system_s = ticks_in_seconds(stat[TaskStat::system]),
                       .calls = static_cast<double>(process.calls),
                       .link_s = process.link_s,
                       .traps = traps,
