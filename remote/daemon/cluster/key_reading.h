@@ -5,21 +5,14 @@
 namespace omx {
 
 struct KeyReading {
-    std::vector<Revocation> revocations;
-    std::vector<std::string> addresses;
-    std::string revocations_error, addresses_error;  // Empty if the file could be read.
+    std::vector<Revocation> revocations;  // No Result, since those that are known still count after a failure.
+    Status revocations_status;
+    Result<std::vector<std::string>> addresses;
 
     static KeyReading of(const KeyStore& store) {
-        KeyReading reading;
-        auto take = [](auto read, auto& value, std::string& error) {
-            if (read)
-                value = std::move(*read);
-            else
-                error = read.error().what;
-        };
-        take(store.revocations(), reading.revocations, reading.revocations_error);
-        take(store.addresses(), reading.addresses, reading.addresses_error);
-        return reading;
+        auto read = store.revocations();
+        if (!read) return {{}, std::unexpected(read.error()), store.addresses()};
+        return {std::move(*read), {}, store.addresses()};
     }
 };
 
@@ -31,13 +24,11 @@ public:
     void go_by(KeyReading reading) { last_ = std::move(reading); }
     [[nodiscard]] Result<std::vector<Revocation>> revocations() const {
         if (!last_) return store_.revocations();
-        if (!last_->revocations_error.empty()) return fail(last_->revocations_error);
+        OMX_TRY(last_->revocations_status);
         return last_->revocations;
     }
     [[nodiscard]] Result<std::vector<std::string>> addresses() const {
-        if (!last_) return store_.addresses();
-        if (!last_->addresses_error.empty()) return fail(last_->addresses_error);
-        return last_->addresses;
+        return last_ ? last_->addresses : store_.addresses();
     }
 
 private:

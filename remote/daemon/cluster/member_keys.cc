@@ -56,12 +56,12 @@ Status MemberKeys::refresh() {
 }
 
 Status MemberKeys::take(const KeyReading& reading) {
-    if (!reading.revocations_error.empty()) return fail(reading.revocations_error);
-    if (!reading.addresses_error.empty()) return fail(reading.addresses_error);
+    OMX_TRY(reading.revocations_status);
+    const auto addresses = OMX_VALUE(reading.addresses);
     seal_.add_revocations(reading.revocations);
     on_revocations(reading.revocations);
     size_t seeds = 0;
-    for (const auto& text : reading.addresses | std::views::reverse) {
+    for (const auto& text : addresses | std::views::reverse) {
         if (!addresses_.insert(text).second || seeds == kSeedsAtOnce) continue;
         if (auto address = numeric_address(text)) hooks_.add_seed(*address), seeds++;
     }

@@ -22,9 +22,9 @@ Status store_addition(const KeyStore& store, const KeyAddition& addition) {
 }
 
 void log_unstored(const Result<Bytes>& answer) {
-    auto error = answer ? from_bytes<std::string>(*answer).value_or("the keys' writer has sent a malformed answer")
-                        : answer.error().what;
-    if (!error.empty()) node_log(error);
+    if (!answer) return node_log(answer.error().what);
+    auto stored = from_bytes<Status>(*answer).value_or(fail("the keys' writer has sent a malformed answer"));
+    if (!stored) node_log(stored.error().what);
 }
 
 }  // namespace
@@ -42,8 +42,7 @@ ServedKeys::ServedKeys(Loop& loop, const KeyStore& store, OnChange on_change)
       reader_(loop, [store](View) { return to_bytes(KeyReading::of(store)); }),
       writer_(loop, [store](View request) {
           auto addition = from_bytes<KeyAddition>(request);
-          auto stored = addition ? store_addition(store, *addition) : fail("can't store what gossip has brought");
-          return to_bytes(stored ? std::string() : stored.error().what);
+          return to_bytes(addition ? store_addition(store, *addition) : fail("can't store what gossip has brought"));
       }) {}
 
 // Not by KeyStore::stamp, because a client may cache a directory's times for longer than a revocation can wait.
@@ -52,7 +51,7 @@ void ServedKeys::read_again() {
     reader_.ask(Bytes(1), [this](const Result<Bytes>& answer) {
         auto error = answer ? "the file of members' addresses is damaged; remove it" : answer.error().what;
         auto reading = answer ? from_bytes<KeyReading>(*answer) : std::nullopt;
-        take(reading.value_or(KeyReading{.revocations_error = error, .addresses_error = error}));
+        take(reading.value_or(KeyReading{.revocations_status = fail(error), .addresses = fail(error)}));
     });
 }
 

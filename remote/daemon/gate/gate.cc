@@ -28,17 +28,10 @@ struct Applicant {
     JoinRequest request;
 };
 
-struct JoinOutcome {
-    std::string error;  // Empty if the machine is admitted.
-    Admission admission;
-};
-
-JoinOutcome admit_applicant(const KeyStore& store, const Applicant& applicant) {
+Result<Admission> admit_applicant(const KeyStore& store, const Applicant& applicant) {
     auto now_s = std::time(nullptr);
-    auto invited = store.redeem_token(applicant.request.token, now_s);
-    auto admission = invited ? store.admit(applicant.key, *invited, applicant.request.name, now_s)
-                             : std::unexpected(invited.error());
-    return admission ? JoinOutcome{.admission = *admission} : JoinOutcome{.error = admission.error().what};
+    auto invited = OMX_VALUE(store.redeem_token(applicant.request.token, now_s));
+    return store.admit(applicant.key, invited, applicant.request.name, now_s);
 }
 
 class Gate {
@@ -91,7 +84,7 @@ private:
         auto text = text_of_long_message(message);
         auto reading = text ? from_bytes<KeyReading>(*text) : std::nullopt;
         if (reading) return keys_.go_by(std::move(*reading));
-        keys_.go_by({.revocations_error = "the gate has missed a reading of the key files"});
+        keys_.go_by({.revocations_status = fail("the gate has missed a reading of the key files")});
         is_over_ = true;
     }
 
@@ -172,16 +165,16 @@ private:
         if (admitter_->unanswered() >= kMaxWaitingApplicants)
             return refuse(*channel, "a machine", "too many machines wait for its file server; try again later");
         admitter_->ask(to_bytes(applicant), [this, channel](const Result<Bytes>& answer) {
-            auto outcome = answer ? from_bytes<JoinOutcome>(*answer) : JoinOutcome{.error = answer.error().what};
-            answer_applicant(*channel, outcome.value_or(JoinOutcome{.error = "it can't use its key files"}));
+            if (!answer) return refuse(*channel, "a machine", answer.error().what);
+            auto admission = from_bytes<Result<Admission>>(*answer);
+            answer_applicant(*channel, admission.value_or(fail("it can't use its key files")));
         });
     }
 
-    void answer_applicant(TlsChannel& channel, const JoinOutcome& outcome) {
-        const auto& [error, admission] = outcome;
-        if (!error.empty()) return refuse(channel, "a machine", error);
-        node_log(fmt::format("admitted {} with key {}", admission.name, fingerprint(admission.member)));
-        std::ignore = send_line(channel, kGateAccepts + to_hex(admission));
+    void answer_applicant(TlsChannel& channel, const Result<Admission>& admission) {
+        if (!admission) return refuse(channel, "a machine", admission.error().what);
+        node_log(fmt::format("admitted {} with key {}", admission->name, fingerprint(admission->member)));
+        std::ignore = send_line(channel, kGateAccepts + to_hex(*admission));
     }
 
     void refuse(TlsChannel& channel, std::string_view what, const std::string& why) {
@@ -218,8 +211,8 @@ int run_gate(UniqueFd daemon, const PublicKey& gossip_key, bool keys_are_served)
     auto users = !loop                 ? std::unexpected(loop.error())
                  : is_system_service() ? listen_for_voucher_requests()
                                        : UniqueFd();
-    auto greeting = users ? GateGreeting{"", own->cluster, GossipCredential::make(*own, gossip_key)}
-                          : GateGreeting{users.error().what.substr(0, 500)};
+    auto greeting = users ? Result<GateGreeting>(GateGreeting{own->cluster, GossipCredential::make(*own, gossip_key)})
+                          : fail(users.error().what.substr(0, 500));
     if (!send_message(daemon.get(), to_bytes(greeting)) || !users) return 1;
     Gate gate(**loop, std::move(daemon), store, *own, *context);
     if (reading) gate.leave_files_to_others(std::move(*reading));

@@ -22,10 +22,9 @@ struct JobOwner {
     bool operator==(const JobOwner&) const = default;
 };
 
-// The gate's first message to the daemon. Each later one is a JobOwner, with the job's socket and a pipe that
-// holds the job's LinkKey.
+// The gate's first message to the daemon is a Result of this. Each later one is a JobOwner, with the job's socket and a
+// pipe that holds the job's LinkKey.
 struct GateGreeting {
-    std::string error;  // Empty if it could read the keys.
     PublicKey cluster{};
     GossipCredential credential;
 };

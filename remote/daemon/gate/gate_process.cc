@@ -29,12 +29,11 @@ Status GateProcess::launch() {
 
 Result<GateGreeting> GateProcess::take_greeting() {
     auto message = receive_message(gate_.get());
-    auto greeting = message ? from_bytes<GateGreeting>(message->data) : std::nullopt;
-    if (!greeting || !greeting->error.empty()) gate_.reset();
-    if (!greeting) return fail("the gate has ended at its start");
-    if (!greeting->error.empty()) return fail(greeting->error);
-    has_greeted_ = true;
-    return *greeting;
+    auto sent = message ? from_bytes<Result<GateGreeting>>(message->data) : std::nullopt;
+    auto greeting = sent.value_or(fail("the gate has ended at its start"));
+    has_greeted_ = greeting.has_value();
+    if (!greeting) gate_.reset();
+    return greeting;
 }
 
 void GateProcess::hand_over(UniqueFd socket) {
