@@ -13,7 +13,6 @@ namespace {
 
 constexpr itimerval kParseTimeOut{.it_interval = {}, .it_value = {.tv_sec = 1, .tv_usec = 0}};
 
-// The answer is the error's text, which is empty on success, and the file.
 std::string make_answer(std::string_view text, const PolicyParser& parse) {
     prctl(PR_SET_DUMPABLE, 0);  // A crash here leaves neither a core file nor the report of a bug.
     for (int signal : {SIGSEGV, SIGILL, SIGFPE, SIGABRT, SIGALRM}) std::signal(signal, SIG_DFL);
@@ -21,12 +20,11 @@ std::string make_answer(std::string_view text, const PolicyParser& parse) {
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, nullptr);
     setitimer(ITIMER_REAL, &kParseTimeOut, nullptr);
-    auto bytes = to_bytes<codec::Local>(parse(text));
-    return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
+    return as_text(to_bytes<codec::Local>(parse(text)));
 }
 
 Result<PolicyFile> read_answer(std::string_view bytes) {
-    return from_bytes<Result<PolicyFile>, codec::Local>(std::as_bytes(std::span(bytes)))
+    return from_bytes<Result<PolicyFile>, codec::Local>(as_view(bytes))
         .value_or(fail(R"(which is not valid TOML: it should read like movers = ["render"])"));
 }
 

@@ -19,6 +19,10 @@ static_assert(std::endian::native == std::endian::little, "x86-64 only: wire int
 using Bytes = std::vector<std::byte>;
 using View = std::span<const std::byte>;
 
+inline View as_view(std::string_view text) { return std::as_bytes(std::span(text)); }
+inline std::string_view as_chars(View bytes) { return {reinterpret_cast<const char*>(bytes.data()), bytes.size()}; }
+inline std::string as_text(View bytes) { return std::string(as_chars(bytes)); }
+
 class Writer {
 public:
     explicit Writer(Bytes& out) : out_(out) {}
@@ -47,7 +51,7 @@ public:
     // A view into the input: lives as long as the input does.
     View bytes() { auto n = get<uint32_t>(); auto p = take(n); return p ? View(p, n) : View(); }
     View raw(size_t n) { auto p = take(n); return p ? View(p, n) : View(); }
-    std::string text() { auto v = bytes(); return {reinterpret_cast<const char*>(v.data()), v.size()}; }
+    std::string text() { return as_text(bytes()); }
     bool ok() const { return ok_; }
     bool finished() const { return ok_ && at_ == in_.size(); }
     size_t left() const { return in_.size() - at_; }

@@ -78,9 +78,6 @@ struct FileResponse {
     [[nodiscard]] bool is_sound() const { return data.size() <= kMaxDataBytes; }
 };
 
-inline View as_view(std::string_view text) { return std::as_bytes(std::span(text)); }
-inline std::string as_text(View bytes) { return {reinterpret_cast<const char*>(bytes.data()), bytes.size()}; }
-
 // What a supervisor asks of a file in the mount: its handle, and to count bytes that a guest has moved on the node.
 struct DirectTraffic {
     int64_t pid = 0, bytes = 0;

@@ -103,9 +103,6 @@ struct NoteOpened {
 
 using FromNode = std::variant<FetchContent, NoteRead, NoteMapped, Release, NoteOpened>;
 
-inline View as_view(std::string_view text) { return std::as_bytes(std::span(text)); }
-inline std::string as_text(View bytes) { return {reinterpret_cast<const char*>(bytes.data()), bytes.size()}; }
-
 inline FileKey key_of(const struct stat& facts, FileTraits traits) {
     return {.device = facts.st_dev,
             .inode = facts.st_ino,

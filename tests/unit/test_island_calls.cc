@@ -83,7 +83,7 @@ public:
         std::string all;
         journal->revoke(kBoth);
         CHECK(journal->take_records([&](const omx_record& record, View data) {
-            all += fmt::format("{}:{}:{}:{} ", record.nr, record.amount, record.place, cache::as_text(data));
+            all += fmt::format("{}:{}:{}:{} ", record.nr, record.amount, record.place, as_text(data));
             return true;
         }));
         return all;
@@ -154,7 +154,7 @@ TEST_CASE("the island opens, reads, seeks and closes a pinned file, and records 
     Island island;
     struct stat facts{};
     facts.st_ino = 7, facts.st_size = 10;
-    island.board.put_file("/nope/file", facts, 99, island.file.place(99, cache::as_view("0123456789")).value_or(1));
+    island.board.put_file("/nope/file", facts, 99, island.file.place(99, as_view("0123456789")).value_or(1));
     island.journal->open({.free_fds = uint64_t{1} << kLentFd, .known_below = 64, .directory_bytes = -1}, kBoth);
     std::string text(8, '.');
     CHECK(island.call(SYS_open, "/nope/file", int64_t{O_RDWR}) == -ENOENT);
@@ -198,7 +198,7 @@ TEST_CASE("a window gives a pipe's reader a short read only at the end of the da
     Island island;
     std::string data(100, 'x');
     omx_loan loan{.may = OMX_MAY_READ | OMX_IS_STREAM, .size = 50};
-    auto peek = [&](uint32_t bytes) { return std::vector{cache::as_view(data).first(std::min(bytes, 20U))}; };
+    auto peek = [&](uint32_t bytes) { return std::vector{as_view(data).first(std::min(bytes, 20U))}; };
     island.journal->add_window(loan, 1, 10, peek);
     island.lend(loan);
     CHECK(island.call(SYS_read, kLentFd, data.data(), 15L) == 15);

@@ -50,7 +50,7 @@ void MetadataCache::on_location(const cache::Location& location) {
     auto& p = *t->process;
     auto changes_view = [&](pid_t tid) { return changes_view_of_names(guests_.thread(HomeTid(tid))->call.current().nr); };
     if (std::ranges::any_of(p.threads, changes_view)) return;
-    auto [root, path] = ToldLocation::decode(cache::as_text(location.path));
+    auto [root, path] = ToldLocation::decode(as_text(location.path));
     if (location.moves != moves_) path.clear();
     if (location.fd < 0 && std::exchange(p.names_root, root) != root) p.names_from.reset();
     if (location.fd < 0 && (!p.names_from || !path.empty())) p.names_from = path;

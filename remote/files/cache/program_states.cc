@@ -11,8 +11,7 @@ namespace omx {
 void ProgramStates::on_state(const cache::ProgramState& told) {
     constexpr size_t kMostWaiting = 4096;  // A refused image leaves its state behind.
     if (waiting_.size() >= kMostWaiting) waiting_.clear();
-    auto& state =
-        waiting_[told.pid] = {told, cache::as_text(told.directory), SnapshotTime{guests_.moments().advance()}};
+    auto& state = waiting_[told.pid] = {told, as_text(told.directory), SnapshotTime{guests_.moments().advance()}};
     state.told.directory = {};
 }
 

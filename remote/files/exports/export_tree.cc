@@ -82,7 +82,7 @@ std::string ExportTree::names_for(const Visitor& visitor) const {
 
 // ESTALE makes the client's kernel look the path up again.
 std::expected<ExportedFile, int> ExportTree::find(const files::Target& target, const Visitor& visitor) const {
-    auto path = files::as_text(target.path), name = path.substr(0, path.find('/'));
+    auto path = as_text(target.path), name = path.substr(0, path.find('/'));
     auto in = std::ranges::find(exports_, name, [](auto& each) { return each.rule.name; });
     if (in == exports_.end() || !in->rule.admits(visitor)) return std::unexpected(ENOENT);
     auto found = open_beneath(&*in, in->root.get(), "." + path.substr(name.size()), O_PATH, 0);

@@ -16,7 +16,7 @@ struct MountedFile {
     bool has_had_locks = false;
 
     [[nodiscard]] bool is_exported() const { return !path.empty(); }
-    [[nodiscard]] files::Target target() const { return {0, files::as_view(path), inode, generation}; }
+    [[nodiscard]] files::Target target() const { return {0, as_view(path), inode, generation}; }
     [[nodiscard]] std::string path_of(std::string_view name) const {
         return path + (path.empty() ? "" : "/") + std::string(name);
     }

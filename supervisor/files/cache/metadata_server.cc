@@ -101,7 +101,7 @@ std::string MetadataServer::locate(Thread& t, int directory) {
     auto path = view || !p.identity_changed ? watched_path_behind(link, view.get()) : "";
     if (path.empty()) return "";
     if (directory < 0) p.names_from = path;
-    send(cache::Location{t.tid, directory, known_names_.moves(), cache::as_view(path)});
+    send(cache::Location{t.tid, directory, known_names_.moves(), as_view(path)});
     return path;
 }
 
@@ -122,7 +122,7 @@ PinId MetadataServer::tell_of_names(Thread& t, int64_t result, const cache::Open
     auto from = path.starts_with('/') || !known_names_.in_use() ? "" : locate(t, question->directory);
     auto found = known_names_.walk(path, from, question->follows);
     if (!known_names_.in_use()) return 0;
-    if (!p.names_from) p.names_from.emplace(), send(cache::Location{.tid = t.tid, .path = cache::as_view(location.encode())});
+    if (!p.names_from) p.names_from.emplace(), send(cache::Location{.tid = t.tid, .path = as_view(location.encode())});
     if (view) probe_if_due(t);
     if (view && !found.path.empty() && view->image_at(found.path)) return found.pin;
     using enum NameQuestion::Wants;
@@ -216,7 +216,7 @@ void MetadataServer::before_image(Process& p, bool is_protected) {
     auto directory = ToldLocation{view ? view->prefix() : "", state.uses_names ? watched_path_behind(link, view.get()) : ""}.encode();
     access.reset();
     state.moves = known_names_.moves();
-    state.directory = cache::as_view(directory);
+    state.directory = as_view(directory);
     add_descriptors(state, [this](uint64_t mount) { return known_names_.is_local(mount); });
     for (auto& descriptor : state.descriptors) {
         descriptor.closes_safely &= !is_protected;

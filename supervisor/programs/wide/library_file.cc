@@ -31,7 +31,7 @@ bool LibraryFile::provide() {
     auto directories = temporary_cache_directories();
     directories.insert(directories.begin(), cache_directory());
     MountView mounts;
-    const auto content = text_of_library(content_);
+    const auto content = as_chars(content_);
     for (const auto& directory : directories) {
         // LD_PRELOAD gives these characters a meaning.
         if (directory.empty() || directory.find_first_of(" :$") != std::string::npos) continue;

@@ -23,8 +23,4 @@ private:
     View content_;
 };
 
-inline std::string_view text_of_library(View content) {
-    return {reinterpret_cast<const char*>(content.data()), content.size()};
-}
-
 }  // namespace omx

@@ -101,7 +101,7 @@ void Widening::replace_cpuinfo(unsigned cpus) {
 void Widening::preload(unsigned audience, unsigned cpus) {
     if (!may_get_files() || stack_.variable("LD_TRACE_LOADED_OBJECTS")) return;
     auto path = library_ ? library_->path_for(pid_) : std::nullopt;
-    auto file = path ? ExecAdditions::File{.path = *path} : additions_.give_file(text_of_library(wide_library()));
+    auto file = path ? ExecAdditions::File{.path = *path} : additions_.give_file(as_chars(wide_library()));
     if (!file) return;
     auto others = stack_.variable("LD_PRELOAD");
     stack_.append_variable("LD_PRELOAD", others ? fmt::format("{}:{}", *others, file->path) : file->path);
