@@ -30,6 +30,10 @@ std::optional<ThreadTimes> thread_times(HomePid pid, HomeTid tid) {
     return ThreadTimes{static_cast<double>(running_ns) / 1e9, static_cast<double>(waiting_ns) / 1e9};
 }
 
+std::string thread_stat_text(HomePid pid, HomeTid tid) {
+    return read_proc_file(fmt::format("/proc/{}/task/{}/stat", pid.value, tid.value));
+}
+
 bool is_runnable(std::string_view stat) {
     auto name_end = stat.rfind(')');
     return name_end != std::string_view::npos && stat.substr(name_end).starts_with(") R");

@@ -23,6 +23,8 @@ struct ThreadTimes {
 // Empty if the thread has ended, or if the kernel keeps no scheduler statistics.
 std::optional<ThreadTimes> thread_times(HomePid, HomeTid);
 
+// Empty if the thread has ended.
+std::string thread_stat_text(HomePid, HomeTid);
 // From the text of a stat file: it runs, or waits for a CPU.
 bool is_runnable(std::string_view stat);
 

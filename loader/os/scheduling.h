@@ -10,6 +10,8 @@ namespace omx {
 
 // By the number that it has in our pid namespace; 0: the calling thread.
 Result<Scheduling> scheduling_of(HomeTid);
+// Empty if the thread has ended.
+inline CpuSet allowed_cpus(HomeTid tid = {}) { return scheduling_of(tid).value_or(Scheduling()).cpus; }
 
 // The calling thread works for microseconds at a time, and others wait for it: it asks for short turns (Linux 6.12), for
 // which the kernel lets it run soon after it wakes, though somebody computes on its CPU. That is no greater share, and takes no

@@ -46,10 +46,6 @@ bool is_notable(float others_cpu, float guests, float capacity) {
     return others_cpu * (guests + 1) > kCountingError * capacity || others_cpu > kCountingError;
 }
 
-std::string stat_of(HomePid pid, HomeTid tid) {
-    return read_proc_file(fmt::format("/proc/{}/task/{}/stat", pid.value, tid.value));
-}
-
 bool is_users_runnable_thread(const std::string& text, const CpuSet& cpus) {
     constexpr int kFlags = 9;
     constexpr uint64_t kKernelThread = 0x200000;
@@ -62,7 +58,7 @@ float scan_runnable(const std::vector<HomePid>& pids, const CpuSet& cpus, const 
     for (auto pid : pids) {
         if (pid.value == getpid() || left_out.contains(pid)) continue;
         for (auto tid : tasks_of(pid))
-            if (is_users_runnable_thread(stat_of(pid, tid), cpus)) count++;
+            if (is_users_runnable_thread(thread_stat_text(pid, tid), cpus)) count++;
     }
     return count;
 }
@@ -94,7 +90,7 @@ NodeState LoadMeter::measure(const std::vector<HomePid>& sessions, double now) {
     float busy = node.load, capacity = node.cpus;
     float ours = guests.runnable;
     std::ranges::copy(children_of(HomePid(getpid())), std::inserter(helpers, helpers.end()));
-    for (auto pid : helpers) ours += is_runnable(stat_of(pid, HomeTid(pid.value))) ? 1 : 0;
+    for (auto pid : helpers) ours += is_runnable(thread_stat_text(pid, HomeTid(pid.value))) ? 1 : 0;
     tree.merge(helpers);
     float others_cpu = measure_others_cpu(tree, now);
     OtherNodes::Sample foreign;
@@ -196,7 +192,7 @@ LoadMeter::Guests LoadMeter::measure_guests(const std::set<HomePid>& tree, doubl
     double used_s = 0, steady = 0;
     for (auto pid : tree) {
         for (auto tid : tasks_of(pid)) {
-            if (!is_runnable(stat_of(pid, tid))) continue;
+            if (!is_runnable(thread_stat_text(pid, tid))) continue;
             guests.runnable++;
             auto times = thread_times(pid, tid);
             if (!times) continue;

@@ -18,9 +18,7 @@ constexpr std::chrono::microseconds kBetweenChanges{250'000};
 std::string autogroup_file(HomePid pid) { return fmt::format("/proc/{}/autogroup", pid.value); }
 
 bool has_runnable_thread(HomePid pid) {
-    return std::ranges::any_of(tasks_of(pid), [&](HomeTid tid) {
-        return is_runnable(read_proc_file(fmt::format("/proc/{}/task/{}/stat", pid.value, tid.value)));
-    });
+    return std::ranges::any_of(tasks_of(pid), [&](HomeTid tid) { return is_runnable(thread_stat_text(pid, tid)); });
 }
 
 // False if this group cannot be changed at all.

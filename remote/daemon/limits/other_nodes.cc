@@ -50,18 +50,13 @@ Activity activity_of(const std::vector<HomePid>& pids, const CpuSet& here) {
     for (auto pid : pids) {
         found.ticks += ticks_with_children(pid);
         for (auto tid : tasks_of(pid)) {
-            auto stat = read_proc_file(fmt::format("/proc/{}/task/{}/stat", pid.value, tid.value));
+            auto stat = thread_stat_text(pid, tid);
             if (!is_runnable(stat)) continue;
             found.runnable++;
             if (here.contains(TaskStat(stat)[TaskStat::last_cpu])) found.runnable_here++;
         }
     }
     return found;
-}
-
-CpuSet cpus_of(HomePid pid) {
-    auto scheduling = scheduling_of(HomeTid(pid.value));
-    return scheduling ? scheduling->cpus : CpuSet();
 }
 
 }  // namespace
@@ -74,10 +69,10 @@ uint64_t ticks_with_children(HomePid pid) {
 
 OtherNodes::Sample OtherNodes::measure(double now) {
     if (now >= next_search_) search(now);
-    auto ours = cpus_of(HomePid(getpid()));
+    auto ours = allowed_cpus(HomeTid(getpid()));
     Sample load;
     for (auto& [daemon, usage] : daemons_) {
-        auto theirs = cpus_of(daemon);
+        auto theirs = allowed_cpus(HomeTid(daemon.value));
         auto common = static_cast<float>((theirs & ours).size()), lent = static_cast<float>(theirs.size());
         if (common == 0) continue;
         auto tree = tree_of(daemon);

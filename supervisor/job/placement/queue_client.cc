@@ -106,7 +106,7 @@ void QueueClient::send(TaskNews news) {
 void QueueClient::set_has_daemon(bool has_daemon) {
     heard_ = monotonic_seconds();
     if (has_daemon == !stand_in_) return;
-    auto cpus = std::max<size_t>(1, scheduling_of({}).value_or(Scheduling()).cpus.size());
+    auto cpus = std::max<size_t>(1, allowed_cpus().size());
     stand_in_ = has_daemon ? nullptr : std::make_unique<StandInQueue>(static_cast<float>(cpus));
     repeat_all();
 }

@@ -18,10 +18,7 @@
 namespace omx {
 namespace {
 
-unsigned cpu_count_of(HomeTid tid) {
-    auto scheduling = scheduling_of(tid);
-    return scheduling ? static_cast<unsigned>(scheduling->cpus.size()) : 0;
-}
+unsigned cpu_count_of(HomeTid tid) { return static_cast<unsigned>(allowed_cpus(tid).size()); }
 
 // R pins in a package, and OpenMP's library does if it is given the CPUs' numbers.
 bool may_pin_in_library(HomePid pid, const InitialStack& stack) {

@@ -50,7 +50,7 @@ void restore_scheduling(const ThreadState& state, const SavedThread& saved, cons
     syscall(SYS_sched_setscheduler, tid, wanted.policy | (wanted.reset_on_fork ? SCHED_RESET_ON_FORK : 0), &priority);
     if (wanted.nice > getpriority(PRIO_PROCESS, 0)) setpriority(PRIO_PROCESS, static_cast<id_t>(tid), wanted.nice);
     syscall(SYS_ioprio_set, kPriorityOfThread, tid, saved.io_priority);
-    static const auto allowed = scheduling_of(HomeTid()).value_or(Scheduling()).cpus;
+    static const auto allowed = allowed_cpus();
     if (wanted.cpus.size() < machine.cpus && allowed.contains_all(wanted.cpus))
         syscall(SYS_sched_setaffinity, tid, wanted.cpus.words().size() * sizeof(uint64_t), wanted.cpus.words().data());
 }
