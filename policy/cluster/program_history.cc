@@ -9,12 +9,6 @@ namespace {
 
 constexpr std::string_view kForecastHeader = "omxsup programs 1";
 
-std::string_view take_line(std::string_view& text) {
-    auto line = take_until(text, '\n');
-    if (line.ends_with('\r')) line.remove_suffix(1);
-    return line;
-}
-
 bool take_measure(std::string_view& line, float& value) {
     value = parse_number<float>(take_until(line, ' ')).value_or(-1);
     return value >= 0 && value <= codec::kMaxMeasure;
@@ -94,9 +88,9 @@ std::string format_forecasts(const std::map<std::string, ProgramRun>& forecasts)
 
 std::map<std::string, ProgramRun> parse_forecasts(std::string_view text) {
     std::map<std::string, ProgramRun> all;
-    if (text.size() > kMaxForecastFileBytes || take_line(text) != kForecastHeader) return all;
+    if (text.size() > kMaxForecastFileBytes || take_text_line(text) != kForecastHeader) return all;
     while (!text.empty() && all.size() < ProgramHistory::kMaxPrograms) {
-        auto line = take_line(text);
+        auto line = take_text_line(text);
         ProgramRun run;
         bool is_sound = std::ranges::all_of(std::array{&run.cpu_s, &run.calls, &run.bytes, &run.memory_bytes},
                                             [&](float* value) { return take_measure(line, *value); });

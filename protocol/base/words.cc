@@ -47,6 +47,12 @@ std::string_view take_until(std::string_view& text, char separator) {
     return part;
 }
 
+std::string_view take_text_line(std::string_view& text) {
+    auto line = take_until(text, '\n');
+    if (line.ends_with('\r')) line.remove_suffix(1);
+    return line;
+}
+
 std::vector<std::string> split(std::string_view text, char separator) {
     std::vector<std::string> parts;
     while (!text.empty()) parts.emplace_back(take_until(text, separator));

@@ -14,6 +14,8 @@ namespace omx {
 std::string_view stripped(std::string_view, std::string_view blanks = " \t\r\n");
 // Removes the first part and its separator from `text`, and returns that part.
 std::string_view take_until(std::string_view& text, char separator);
+// The same for a line that ends with LF or CR LF.
+std::string_view take_text_line(std::string_view& text);
 // A separator at the end begins no further part.
 std::vector<std::string> split(std::string_view, char separator = '\n');
 

@@ -68,7 +68,7 @@ Result<std::string> address_of(const std::string& place) {
     if (named == nodes.end() || named->is_home) return address_of_place(place);
     // A daemon on loopback has only its user's nodes, but another user can forge a datagram's sender there.
     auto own = Address::parse(nodes.front().address);
-    if (own && own->loopback() && !has_cluster_identity()) OMX_TRY(reach_node(named->address, true));
+    if (own && own->loopback() && !has_cluster_identity()) OMX_TRY(check_node_is_ours(named->address));
     return named->address;
 }
 

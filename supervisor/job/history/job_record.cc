@@ -12,11 +12,6 @@ namespace {
 
 constexpr std::string_view kRecordHead = "omxsup job ", kRecordVersion = "1", kRecordEnd = "end";
 
-std::string_view take_record_line(std::string_view& text) {
-    auto line = take_until(text, '\n');
-    return line.ends_with('\r') ? line.substr(0, line.size() - 1) : line;
-}
-
 bool read_number(std::string_view text, uint64_t& number, uint64_t most = uint64_t{1} << 53) {
     number = parse_number<uint64_t>(text).value_or(UINT64_MAX);
     return number <= most;
@@ -103,13 +98,13 @@ std::string format_job_record(const JobRecord& job) {
 Result<JobRecord> parse_job_record(std::string_view text) {
     constexpr std::string_view kMark = "\xef\xbb\xbf";
     if (text.starts_with(kMark)) text.remove_prefix(kMark.size());
-    auto head = take_record_line(text);
+    auto head = take_text_line(text);
     if (!head.starts_with(kRecordHead)) return fail("is not the record of a job; delete it");
     if (auto version = head.substr(kRecordHead.size()); version != kRecordVersion)
         return fail(fmt::format("has format {}, which needs a newer omxsup", printable(version.substr(0, 20))));
     JobRecord job;
     for (size_t number = 2; !text.empty(); number++) {
-        auto value = take_record_line(text);
+        auto value = take_text_line(text);
         auto key = take_until(value, ' ');
         if (key == kRecordEnd && !job.identity.id.empty() && !job.state.empty()) return job;
         if (!read_field(key, value, job)) return fail(fmt::format("is damaged in line {}; delete it", number));

@@ -84,7 +84,7 @@ void suggest_ssh(const std::string& node, Error& error) {
 Result<std::unique_ptr<Channel>> connect_node(const RunOptions& o, const NodeSpec& node, int messages) {
     if (o.where == RunOptions::Where::home) return plain_channel(UniqueFd());
     if (o.where == RunOptions::Where::local_node) return start_local_node(o, messages);
-    if (node.own_user_only) OMX_TRY(reach_node(o.node, true));
+    if (node.own_user_only) OMX_TRY(check_node_is_ours(o.node));
     auto plain = node.is_named_by_user ? PlainLinks::if_unknown : PlainLinks::never;
     auto channel = open_node_channel(o.node, {plain, kConnectMs, o.patience_s});
     if (!channel && node.is_named_by_user) suggest_ssh(o.node, channel.error());

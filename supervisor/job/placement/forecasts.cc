@@ -3,6 +3,7 @@
 #include <fcntl.h>
 
 #include "loader/os/local_files.h"
+#include "protocol/base/descriptor_io.h"
 #include "supervisor/base/os/cache_directory.h"
 
 namespace omx {
@@ -13,11 +14,7 @@ std::string sibling_key(HomePid parent, const std::string& key) { return fmt::fo
 std::map<std::string, ProgramRun> read_forecasts(const std::string& path) {
     MountView mounts;
     auto file = open_local_file(path, O_RDONLY, mounts);
-    auto size = file ? lseek(file.get(), 0, SEEK_END) : 0;
-    if (size <= 0 || std::cmp_greater(size, kMaxForecastFileBytes)) return {};
-    std::string text(static_cast<size_t>(size), '\0');
-    text.resize(static_cast<size_t>(std::max<ssize_t>(0, pread(file.get(), text.data(), text.size(), 0))));
-    return parse_forecasts(text);
+    return parse_forecasts(file ? read_to_end(file.get(), kMaxForecastFileBytes + 1).value_or("") : "");
 }
 
 bool is_much_alike(float one, float other) { return one <= 1.5F * other + 1e-3F && other <= 1.5F * one + 1e-3F; }

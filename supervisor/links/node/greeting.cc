@@ -2,6 +2,7 @@
 #include "loader/os/cpu.h"
 #include "loader/os/cpu_usage.h"
 #include "loader/procfs/warm_up.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/os/home_clocks.h"
 #include "loader/os/scheduling.h"
@@ -11,7 +12,6 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
-#include <fstream>
 #include <sys/utsname.h>
 #include <unistd.h>
 
@@ -21,13 +21,6 @@ namespace {
 constexpr int kHeapAhead = 128 << 10;        // what a job of one command takes
 }
 
-std::string first_line(const char* path) {
-    std::ifstream file(path);
-    std::string line;
-    std::getline(file, line);
-    return line;
-}
-
 Result<UniqueFd> connect_to_node(const std::string& text, int timeout_ms) {
     auto address = Address::parse(text);
     auto connection = address ? connect_to(*address, timeout_ms) : std::unexpected(address.error());
@@ -35,17 +28,16 @@ Result<UniqueFd> connect_to_node(const std::string& text, int timeout_ms) {
     return connection;
 }
 
-Result<UniqueFd> reach_node(const std::string& text, bool own_user_only) {
-    auto connection = connect_to_node(text);
-    if (!connection || !own_user_only) return connection;
-    if (is_local_connection(connection->get()) && listener_uid(connection->get()) == geteuid()) return connection;
+Status check_node_is_ours(const std::string& text) {
+    auto connection = OMX_VALUE(connect_to_node(text));
+    if (is_local_connection(connection.get()) && listener_uid(connection.get()) == geteuid()) return {};
     return fail(fmt::format("node {} is no process of this user", text));
 }
 
 Hello hello_of_home(std::string command) {
     Hello h;
     h.uid = geteuid();
-    h.pid_max = static_cast<uint32_t>(strtoul(first_line("/proc/sys/kernel/pid_max").c_str(), nullptr, 10));
+    h.pid_max = static_cast<uint32_t>(kernel_setting("/proc/sys/kernel/pid_max", 0));
     h.job = static_cast<uint32_t>(getpid());
     auto numbers = cpu_numbers();
     h.cpus = numbers.cpus;

@@ -11,8 +11,8 @@ constexpr int kNodeDoesNotGreet = EHOSTDOWN;
 
 // Connects without a greeting, and checks whose node it is (node_trust.h).
 Result<UniqueFd> connect_to_node(const std::string& address, int timeout_ms = kConnectMs);
-// The same; `own_user_only` also insists that it is a process of our user on this machine.
-Result<UniqueFd> reach_node(const std::string& address, bool own_user_only);
+// Connects in the same way, and fails unless the node is a process of our user on this machine.
+Status check_node_is_ours(const std::string& address);
 
 Hello hello_of_home(std::string command);
 // Exchanges hellos, and tells the node what the clocks show here. `node` is the address, for the error, which is one

@@ -8,6 +8,7 @@
 #include <filesystem>
 #include <ranges>
 
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/programs/mpi/mpi_symbols.h"
 
@@ -24,10 +25,7 @@ UniqueFd open_as_seen_by(HomePid pid, const std::string& path, mode_t needed = S
 std::string text_seen_by(HomePid pid, const std::string& path) {
     constexpr size_t kMostBytes = 1 << 20;
     auto file = open_as_seen_by(pid, path);
-    if (!file) return {};
-    std::string text(kMostBytes, '\0');
-    text.resize(static_cast<size_t>(std::max<ssize_t>(0, read(file.get(), text.data(), text.size()))));
-    return text;
+    return file ? read_to_end(file.get(), kMostBytes).value_or("") : "";
 }
 
 std::string value_in(const MpiLaunch& launch, const std::string& name) {
