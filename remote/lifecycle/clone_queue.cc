@@ -16,7 +16,6 @@
 #include <csignal>
 
 #include "loader/os/task_status.h"
-#include "loader/tracing/next_stop.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
@@ -28,7 +27,6 @@
 #include "remote/forwarding/signals/signal_masks.h"
 #include "remote/forwarding/syscalls/syscall_forwarder.h"
 #include "remote/forwarding/time/timekeeper.h"
-#include "remote/lifecycle/guest_stops.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/links/home/home_session.h"
 #include "remote/links/home/one_way_calls.h"
@@ -185,7 +183,6 @@ void CloneQueue::run_clone(Thread& t) {
     c.running = true;
     disturb_clone(t);
     run_to_its_end(t);
-    if (c.is_thread) see_it_made(t.tid);
 }
 
 // A pending signal would make the kernel's clone return early, after home's has succeeded: signals wait meanwhile.
@@ -204,17 +201,6 @@ bool CloneQueue::has_to_clone(const Thread& t) const {
 void CloneQueue::disturb_clone(const Thread& t) {
     constexpr int kOften = 20;
     if (!setup_.quiet_clones && has_to_clone(t) && clone_->disturbed++ < kOften) interrupt(t);
-}
-
-// Two stops that come at once: to hear of them by SIGCHLD, and look at all children, would take longer than they do. (A
-// process may take the kernel milliseconds to make.)
-void CloneQueue::see_it_made(HomeTid caller) {
-    auto wait_for = [this](HomeTid tid) {
-        if (auto status = take_stop(tid)) stops_.on_wait(tid, *status, {});
-    };
-    wait_for(caller);
-    bool has_child = clone_ && clone_->caller == caller && clone_->event_child != HomeTid();
-    if (has_child && clone_->stopped_child == HomeTid()) wait_for(clone_->event_child);
 }
 
 // To the clone event, or to the end of the call if there is none. Even if its process is frozen: everybody else's

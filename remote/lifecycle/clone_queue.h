@@ -44,7 +44,6 @@ struct CloneQueueDeps {
     SignalMasks& masks_;
     SignalDelivery& signals_;
     Restorer& restorer_;
-    GuestStops& stops_;
     MigrationSource& source_;
 };
 
@@ -73,7 +72,6 @@ private:
     std::optional<Clone> read_clone(Thread&);
     void start_next_clone();
     void run_clone(Thread&);
-    void see_it_made(HomeTid caller);
     bool rewrite_for_process(Thread&, user_regs_struct&);
     void finish_clone_if_ready();
     void wrong_number(Thread& caller);

@@ -121,7 +121,7 @@ private:
     SignalDelivery signals_{{setup_, link_, guests_, injector_, session_, delegations_, mappings_,
         remote_accesses_, fast_path_, forwarder_, masks_, clones_, restorer_, source_, destination_}};
     CloneQueue clones_{{setup_, link_, guests_, families_, injector_, session_, one_way_, timekeeper_, descriptors_, mappings_,
-        forwarder_, masks_, signals_, restorer_, stops_, source_}};
+        forwarder_, masks_, signals_, restorer_, source_}};
     Restorer restorer_{{setup_, loop_, link_, guests_, families_, registry_, clocks_, contents_, lazy_files_, shared_copies_,
         injector_, session_, one_way_, timekeeper_, metadata_, programs_, mappings_, fast_path_, forwarder_, masks_, clones_,
         source_, destination_}};

@@ -278,25 +278,10 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
             syscalls_.reply(t, {-EINTR, aside->restart});
         if (!returns_with_child(t, info)) {
             if (!may_write_first(t)) interrupt_call(t);
-            answer_interrupted(t);
             syscalls_.interrupt_waiting(t);
         }
     }
     resume_behind(t, info, session_.silence().is_silent());
-}
-
-// How a call ends is known as soon as the kernel has interrupted it. Its guest needn't wait for the deputy to come out
-// of the operations behind it: what it calls next does (on_call).
-void SignalRouter::answer_interrupted(Thread& t) {
-    if (!t.call.runs_guest_call()) return;
-    auto& active = *t.call.active();
-    auto& op = t.process->slots->slot(t.slot).ops[active.guest_op];
-    if (active.made_again) return;
-    bool plain = active.arena && active.arena->after.empty() && may_block(active.call.nr, active.call.guest);
-    bool executes = active.call.nr == SYS_execve || active.call.nr == SYS_execveat;
-    if (!active.restart || active.proc || active.written || !plain || executes) return;
-    std::atomic_ref(op.result).store(-EINTR);
-    syscalls_.reply(t, {-EINTR, active.restart});
 }
 
 // At the stop that ends its call, or at the first one of what the call has made. A mask that the call, or its guest ahead of it, has set is right.

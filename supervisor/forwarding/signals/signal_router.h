@@ -61,7 +61,6 @@ private:
     void end_socket_waits();
     bool rest_of_call(Thread&, user_regs_struct&);
     bool signal_on_its_way(const PidView& of_sender, const HomeCall&);
-    void answer_interrupted(Thread&);
 
     Alarm socket_waits_look_{loop_, [this] { end_socket_waits(); }};
     std::unordered_map<HomePid, int> core_signals_;  // Sent to guests, which are to come home for their core dumps.
