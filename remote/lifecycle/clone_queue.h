@@ -47,11 +47,8 @@ struct CloneQueueDeps {
     MigrationSource& source_;
 };
 
-class CloneQueue : CloneQueueDeps {
+class CloneQueue : CloneQueueDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     explicit CloneQueue(const CloneQueueDeps& deps) : CloneQueueDeps(deps) {}
 
     void request_clone(Thread&);

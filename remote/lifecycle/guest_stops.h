@@ -23,11 +23,8 @@ struct GuestStopsDeps {
     MigrationSource& source_;
 };
 
-class GuestStops : GuestStopsDeps {
+class GuestStops : GuestStopsDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     explicit GuestStops(const GuestStopsDeps& deps) : GuestStopsDeps(deps) {}
 
     void take_stops();

@@ -39,11 +39,8 @@ struct RestorerDeps {
     MigrationDestination& destination_;
 };
 
-class Restorer : RestorerDeps {
+class Restorer : RestorerDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     explicit Restorer(const RestorerDeps& deps) : RestorerDeps(deps) {}
 
     bool is_to_be_mapped(uint64_t handle);

@@ -28,11 +28,8 @@ struct MigrationDestinationDeps {
     Restorer& restorer_;
 };
 
-class MigrationDestination : MigrationDestinationDeps {
+class MigrationDestination : MigrationDestinationDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     explicit MigrationDestination(const MigrationDestinationDeps& deps) : MigrationDestinationDeps(deps) {}
 
     void join(GuestRegistry&);

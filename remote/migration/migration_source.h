@@ -26,11 +26,8 @@ struct MigrationSourceDeps {
     Restorer& restorer_;
 };
 
-class MigrationSource : MigrationSourceDeps {
+class MigrationSource : MigrationSourceDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     explicit MigrationSource(const MigrationSourceDeps& deps) : MigrationSourceDeps(deps) {}
 
     void bring_home(Process&, const std::string& reason, const std::string& call);

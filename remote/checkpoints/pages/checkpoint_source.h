@@ -9,9 +9,8 @@ namespace omx {
 
 class GuestRegistry;
 
-class CheckpointSource {
+class CheckpointSource : GuestNames {
 public:
-    using Process = GuestProcess;
     CheckpointSource(const WorkerSetup& setup, Link& link, Guests& guests, Snapshots& snapshots,
                      std::function<void(const ComeFrame&)> freeze)
         : setup_(setup), link_(link), guests_(guests), snapshots_(snapshots), freeze_(std::move(freeze)) {}

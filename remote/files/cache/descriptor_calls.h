@@ -7,11 +7,8 @@
 
 namespace omx {
 
-class DescriptorCalls {
+class DescriptorCalls : GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     DescriptorCalls(const Features& features, Guests& guests, OneWayCalls& one_way, Delegations& delegations)
         : features_(features), guests_(guests), one_way_(one_way), delegations_(delegations) {}
 

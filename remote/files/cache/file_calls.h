@@ -19,10 +19,8 @@ struct FileCallsDeps {
     DescriptorCalls& descriptors_;
 };
 
-class FileCalls : FileCallsDeps {
+class FileCalls : FileCallsDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
     struct Hooks {
         std::function<void(Thread&, const GuestCall&)> restart;
         std::function<void(Process&)> tell_stores;  // Those to shared mappings, which must precede a close.

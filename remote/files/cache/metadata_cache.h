@@ -11,10 +11,8 @@
 
 namespace omx {
 
-class MetadataCache {
+class MetadataCache : GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
     struct Lookup {
         std::optional<int64_t> result;  // What the call ends with, if that follows from names alone.
         PinId pin = 0;                  // Otherwise the pinned file that its path leads to, if any.

@@ -20,10 +20,8 @@ struct DelegationsDeps {
     PieceReader& pieces_;
 };
 
-class Delegations : DelegationsDeps {
+class Delegations : DelegationsDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
     struct Hooks {
         std::function<void(Thread&, const GuestCall&)> forward;
         std::function<void(Process&)> tell_stores;  // Those to shared mappings, which must precede a write.

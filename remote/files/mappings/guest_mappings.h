@@ -25,11 +25,8 @@ struct GuestMappingsDeps {
     MigrationSource& source_;
 };
 
-class GuestMappings : GuestMappingsDeps {
+class GuestMappings : GuestMappingsDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     explicit GuestMappings(const GuestMappingsDeps& deps) : GuestMappingsDeps(deps) {}
 
     void join(GuestRegistry&);

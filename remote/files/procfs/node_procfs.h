@@ -7,9 +7,8 @@
 
 namespace omx {
 
-class NodeProcfs {
+class NodeProcfs : GuestNames {
 public:
-    using Process = GuestProcess;
     struct Hooks {
         std::function<const FileKey*(FileId)> file_of;
     };

@@ -5,11 +5,8 @@
 
 namespace omx {
 
-class FastPath {
+class FastPath : GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     FastPath(const WorkerSetup& setup, Guests& guests, MetadataCache& metadata)
         : setup_(setup), guests_(guests), metadata_(metadata) {}
 

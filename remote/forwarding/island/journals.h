@@ -20,11 +20,8 @@ struct JournalsDeps {
     FastPath& fast_path_;
 };
 
-class Journals : JournalsDeps {
+class Journals : JournalsDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     explicit Journals(const JournalsDeps& deps) : JournalsDeps(deps), tick_(loop_, [this] { on_tick(); }) {}
 
     void join(GuestRegistry&);

@@ -28,11 +28,8 @@ struct SignalDeliveryDeps {
     MigrationDestination& destination_;
 };
 
-class SignalDelivery : SignalDeliveryDeps {
+class SignalDelivery : SignalDeliveryDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     explicit SignalDelivery(const SignalDeliveryDeps& deps) : SignalDeliveryDeps(deps) {}
 
     void wait_again(Thread&);

@@ -13,11 +13,8 @@ struct SignalMasksDeps {
     SyscallForwarder& forwarder_;
 };
 
-class SignalMasks : SignalMasksDeps {
+class SignalMasks : SignalMasksDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     explicit SignalMasks(const SignalMasksDeps& deps) : SignalMasksDeps(deps) {}
 
     void join(GuestRegistry&);

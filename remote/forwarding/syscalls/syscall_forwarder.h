@@ -28,11 +28,8 @@ struct SyscallForwarderDeps {
     MigrationSource& source_;
 };
 
-class SyscallForwarder : SyscallForwarderDeps {
+class SyscallForwarder : SyscallForwarderDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
-
     explicit SyscallForwarder(const SyscallForwarderDeps& deps) : SyscallForwarderDeps(deps) {}
 
     void join(GuestRegistry&);

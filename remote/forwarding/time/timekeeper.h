@@ -17,10 +17,8 @@ struct TimekeeperDeps {
     GuestInjector& injector_;
 };
 
-class Timekeeper : TimekeeperDeps {
+class Timekeeper : TimekeeperDeps, GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
     struct Hooks {
         std::function<bool(Thread&, user_regs_struct&)> sleep_broken_off;
     };

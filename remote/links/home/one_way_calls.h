@@ -22,9 +22,8 @@ struct OneWayCall {
     static constexpr uint8_t kPatienceOfOpens = 4;
 };
 
-class OneWayCalls {
+class OneWayCalls : GuestNames {
 public:
-    using Process = GuestProcess;
     struct Hooks {
         std::function<void(uint32_t nr)> tell_shared;
     };

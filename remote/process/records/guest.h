@@ -249,4 +249,10 @@ private:
     LateChanges late_changes_;
 };
 
+// The short names by which the components of a worker know these records.
+struct GuestNames {
+    using Thread = GuestThread;
+    using Process = GuestProcess;
+};
+
 }  // namespace omx

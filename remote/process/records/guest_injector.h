@@ -11,10 +11,8 @@ namespace omx {
 // Runs when an injected call has returned.
 using Then = std::function<void(GuestThread&, int64_t result)>;
 
-class GuestInjector {
+class GuestInjector : GuestNames {
 public:
-    using Thread = GuestThread;
-    using Process = GuestProcess;
     struct Hooks {
         std::function<bool(const Thread&)> has_to_clone;
         std::function<void(Process&, uint32_t nr, const CallArgs&, std::string_view why)> lose;

@@ -10,10 +10,8 @@
 
 namespace omx {
 
-class InheritedPages {
+class InheritedPages : DeputyNames {
 public:
-    using Process = DeputyProcess;
-
     InheritedPages(Loop& loop, ProcessTable& table) : table_(table), next_look_(loop, [this] { look(); }) {}
     void join(MigrationRegistry&);
 

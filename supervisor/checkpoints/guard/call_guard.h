@@ -9,10 +9,8 @@
 
 namespace omx {
 
-class CallGuard {
+class CallGuard : DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
     struct Hooks {
         // True if the call is to be made again later. `is_carriable` is as from can_be_carried.
         std::function<bool(Process&, uint32_t nr, bool is_carriable)> checkpoint_first;

@@ -54,9 +54,8 @@ struct ProtectionsDeps {
     LateWrites& late_writes_;
 };
 
-class Protections : ProtectionsDeps {
+class Protections : ProtectionsDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
     struct Hooks {
         std::function<void()> on_schedule_change;
         std::function<void(View call)> run_one_way_call;

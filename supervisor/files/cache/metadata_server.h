@@ -20,10 +20,8 @@ struct MetadataServerDeps {
     FileServer& file_server_;
 };
 
-class MetadataServer : MetadataServerDeps {
+class MetadataServer : MetadataServerDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
     // The node has opened a file for a guest, and `pin` is our descriptor for it.
     using OnCachedOpen = std::function<void(Process&, int pin)>;
 

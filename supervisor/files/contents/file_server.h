@@ -31,11 +31,8 @@ struct FileServerDeps {
     NodeSession& session_;
 };
 
-class FileServer : FileServerDeps {
+class FileServer : FileServerDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
-
     FileServer(const FileServerDeps& deps, uint64_t most_files) : FileServerDeps(deps), most_files_(most_files) {}
 
     void join(MigrationRegistry&);

@@ -23,9 +23,8 @@ struct DelegationServerDeps {
     LateWrites& late_;
 };
 
-class DelegationServer : DelegationServerDeps {
+class DelegationServer : DelegationServerDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
     static constexpr size_t kMaxDelegations = 512, kMaxGuarded = 64;
 
     struct Hooks {

@@ -9,9 +9,8 @@
 
 namespace omx {
 
-class LateWrites {
+class LateWrites : DeputyNames {
 public:
-    using Thread = DeputyThread;
     // `on_frame` gets the frames that were deferred.
     LateWrites(Loop& loop, ProcessTable& table, JobReport& report, std::function<void(const Frame&)> on_frame)
         : table_(table),

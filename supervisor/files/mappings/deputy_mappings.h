@@ -19,10 +19,8 @@ struct DeputyMappingsDeps {
     FileServer& file_server_;
 };
 
-class DeputyMappings : DeputyMappingsDeps {
+class DeputyMappings : DeputyMappingsDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
     struct Hooks {
         std::function<void(const CallHead&, const CallOrigin&, const ReplyHead&, View attachment)>
             answer_without_deputy;

@@ -19,10 +19,8 @@ struct HomeProcfsDeps {
     FileServer& file_server_;
 };
 
-class HomeProcfs : HomeProcfsDeps {
+class HomeProcfs : HomeProcfsDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
     struct Hooks {
         std::function<void(Thread&, const ReplyHead&, View attachment, std::string_view where)> reply;
         // As ProcQueries::ask, for a process that another supervisor has.

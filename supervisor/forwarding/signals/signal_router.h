@@ -21,11 +21,8 @@ struct SignalRouterDeps {
     SyscallServer& syscalls_;
 };
 
-class SignalRouter : SignalRouterDeps {
+class SignalRouter : SignalRouterDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
-
     explicit SignalRouter(const SignalRouterDeps& deps) : SignalRouterDeps(deps) {}
 
     void join(MigrationRegistry&);

@@ -11,11 +11,8 @@
 
 namespace omx {
 
-class OneWayFailures {
+class OneWayFailures : DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
-
     explicit OneWayFailures(JobReport& report) : report_(report) {}
 
     void join(MigrationRegistry&);

@@ -42,9 +42,8 @@ struct SyscallServerDeps {
     OneWayFailures& failures_;
 };
 
-class SyscallServer : SyscallServerDeps {
+class SyscallServer : SyscallServerDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
     struct Hooks {
         std::function<void()> hear_group;
         std::function<bool(HomePid)> keeps_pages_under_limit;

@@ -32,9 +32,8 @@ struct MoveOrdersDeps {
     GroupRole& role_;
 };
 
-class MoveOrders : MoveOrdersDeps {
+class MoveOrders : MoveOrdersDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
     struct Hooks {
         std::function<void(uint64_t client, const AskFrame&)> ask;
         std::function<void(const MoveOutcome&)> tell_balancer;

@@ -20,10 +20,8 @@ struct ReturnTripsDeps {
     MoveOrders& orders_;
 };
 
-class ReturnTrips : ReturnTripsDeps {
+class ReturnTrips : ReturnTripsDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
-
     explicit ReturnTrips(const ReturnTripsDeps& deps) : ReturnTripsDeps(deps), next_poll_(loop_, [this] { poll(); }) {}
 
     void join(MigrationRegistry&);

@@ -22,10 +22,8 @@ struct StayLogDeps {
     ProcQueries& queries_;
 };
 
-class StayLog : StayLogDeps {
+class StayLog : StayLogDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
-
     explicit StayLog(const StayLogDeps&);
 
     void join(MigrationRegistry&);

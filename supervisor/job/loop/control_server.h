@@ -34,11 +34,8 @@ struct ControlServerDeps {
     MoveOrders& orders_;
 };
 
-class ControlServer : ControlServerDeps {
+class ControlServer : ControlServerDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
-
     explicit ControlServer(const ControlServerDeps& deps) : ControlServerDeps(deps) {}
 
     void on_ask(uint64_t client, const AskFrame&);

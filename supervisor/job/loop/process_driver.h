@@ -27,10 +27,8 @@ struct ProcessDriverDeps {
     RelaySource& relay_;
 };
 
-class ProcessDriver : ProcessDriverDeps {
+class ProcessDriver : ProcessDriverDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
-
     explicit ProcessDriver(const ProcessDriverDeps& deps) : ProcessDriverDeps(deps) {}
 
     // After each frame and each stop, so that the next one finds no step half done, and before the loop waits.

@@ -18,10 +18,8 @@ struct DispatcherDeps {
     TaskStarts& starts_;
 };
 
-class Dispatcher : DispatcherDeps {
+class Dispatcher : DispatcherDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
-
     explicit Dispatcher(const DispatcherDeps& deps) : DispatcherDeps(deps) {}
 
     void join(MigrationRegistry&);

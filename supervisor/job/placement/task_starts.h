@@ -21,10 +21,8 @@ struct TaskStartsDeps {
     StayLog& stays_;
 };
 
-class TaskStarts : TaskStartsDeps {
+class TaskStarts : TaskStartsDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
-
     // `on_look` may find better forecasts for the tasks that are held.
     TaskStarts(const TaskStartsDeps&, Loop::Handler on_look);
 

@@ -27,10 +27,8 @@ struct DetacherDeps {
     OutgoingMigration& outgoing_;
 };
 
-class Detacher : DetacherDeps {
+class Detacher : DetacherDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
     struct Hooks {
         std::function<void()> tell_askers;
         // It is still stopped behind its exec.

@@ -21,10 +21,8 @@ struct HandoversDeps {
     UsageWatch& usage_;
 };
 
-class Handovers : HandoversDeps {
+class Handovers : HandoversDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
     // The error is empty if the processes have been handed over.
     using OnEnd = std::function<void(const std::string& error)>;
 

@@ -27,9 +27,8 @@ struct ExecPlacementDeps {
     OutgoingMigration& outgoing_;
 };
 
-class ExecPlacement : ExecPlacementDeps {
+class ExecPlacement : ExecPlacementDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
     struct Hooks {
         // Whether a balanced guest's new program stays on this node.
         std::function<bool(Process&)> keeps_guest;

@@ -29,11 +29,8 @@ struct ProgramStartDeps {
     MpiPrograms& mpi_;
 };
 
-class ProgramStart : ProgramStartDeps {
+class ProgramStart : ProgramStartDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
-
     ProgramStart(const ProgramStartDeps& deps, std::function<void(Process&)> on_exec)
         : ProgramStartDeps(deps), on_exec_(std::move(on_exec)) {}
 

@@ -27,9 +27,8 @@ struct DeputyStopsDeps {
     Termination& termination_;
 };
 
-class DeputyStops : DeputyStopsDeps {
+class DeputyStops : DeputyStopsDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
     struct Hooks {
         std::function<void(DeputyThread&)> on_thread_ending;
         // For a save. They return true if the thread stays stopped, or the signal is not to be delivered now.

@@ -26,10 +26,8 @@ struct LifecycleDeps {
     ThreadRestorer& restorer_;
 };
 
-class Lifecycle : LifecycleDeps {
+class Lifecycle : LifecycleDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
     // The child is at its first stop. Returns true if it has been handed to another supervisor.
     using OnFork = std::function<bool(HomePid parent, Process& child)>;
 

@@ -30,10 +30,8 @@ struct TerminationDeps {
     Losses& losses_;
 };
 
-class Termination : TerminationDeps {
+class Termination : TerminationDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
     struct Hooks {
         std::function<bool()> has_balancer;
         std::function<PlacedFrame(Process&)> placed;

@@ -21,11 +21,8 @@ struct UsageWatchDeps {
     ProcQueries& queries_;
 };
 
-class UsageWatch : UsageWatchDeps {
+class UsageWatch : UsageWatchDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
-
     explicit UsageWatch(const UsageWatchDeps& deps) : UsageWatchDeps(deps), readers_(table_, procfs_, queries_) {}
 
     void join(MigrationRegistry&);

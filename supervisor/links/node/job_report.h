@@ -15,10 +15,8 @@ struct JobReportDeps {
     ProcessTable& table_;
 };
 
-class JobReport : JobReportDeps {
+class JobReport : JobReportDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-
     explicit JobReport(const JobReportDeps& deps) : JobReportDeps(deps) {}
 
     void tell_person(const std::string& line);

@@ -9,10 +9,8 @@
 
 namespace omx {
 
-class OldCopies {
+class OldCopies : DeputyNames {
 public:
-    using Process = DeputyProcess;
-
     OldCopies(Link& link, NodeSession& session) : link_(link), session_(session) {}
 
     void join(MigrationRegistry&);

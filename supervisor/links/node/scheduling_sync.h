@@ -15,10 +15,8 @@ struct SchedulingSyncDeps {
     OldCopies& old_copies_;
 };
 
-class SchedulingSync : SchedulingSyncDeps {
+class SchedulingSync : SchedulingSyncDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
     struct Hooks {
         std::function<void(const Process&)> ask_what_is_mapped;
     };

@@ -19,9 +19,8 @@ struct DeputyHandoversDeps {
     Termination& termination_;
 };
 
-class DeputyHandovers : DeputyHandoversDeps {
+class DeputyHandovers : DeputyHandoversDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
     // The record is in the table again, and is forgotten afterwards if the deputy has been taken.
     using OnEnd = std::function<void(Process&, bool is_taken)>;
     struct Hooks {

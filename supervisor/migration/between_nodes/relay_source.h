@@ -32,10 +32,8 @@ struct RelaySourceDeps {
     DeputyHandovers& handovers_;
 };
 
-class RelaySource : RelaySourceDeps {
+class RelaySource : RelaySourceDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
-
     explicit RelaySource(const RelaySourceDeps& deps) : RelaySourceDeps(deps) {}
 
     void join(MigrationRegistry&);

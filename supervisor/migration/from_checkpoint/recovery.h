@@ -20,9 +20,8 @@ struct RecoveryDeps {
     IncomingMigration& incoming_;
 };
 
-class Recovery : RecoveryDeps {
+class Recovery : RecoveryDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
     Recovery(const RecoveryDeps& deps, std::function<void(const std::string&)> say)
         : RecoveryDeps(deps), say_(std::move(say)) {}
 

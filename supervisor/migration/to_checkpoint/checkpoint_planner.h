@@ -20,9 +20,8 @@ struct CheckpointPlannerDeps {
     Checkpointer& checkpointer_;
 };
 
-class CheckpointPlanner : CheckpointPlannerDeps {
+class CheckpointPlanner : CheckpointPlannerDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
     explicit CheckpointPlanner(const CheckpointPlannerDeps& deps)
         : CheckpointPlannerDeps(deps), timer_(loop_, [this] { tick(); }) {}
 

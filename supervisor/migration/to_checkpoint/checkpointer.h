@@ -19,9 +19,8 @@ struct CheckpointerDeps {
     IncomingMigration& incoming_;
 };
 
-class Checkpointer : CheckpointerDeps {
+class Checkpointer : CheckpointerDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
     explicit Checkpointer(const CheckpointerDeps& deps) : CheckpointerDeps(deps) {}
 
     void join(MigrationRegistry&);

@@ -17,9 +17,8 @@ struct FirstCheckpointsDeps {
     Protections& protections_;
 };
 
-class FirstCheckpoints : FirstCheckpointsDeps {
+class FirstCheckpoints : FirstCheckpointsDeps, DeputyNames {
 public:
-    using Process = DeputyProcess;
     explicit FirstCheckpoints(const FirstCheckpointsDeps& deps) : FirstCheckpointsDeps(deps) {}
 
     void join(MigrationRegistry&);

@@ -32,11 +32,8 @@ struct IncomingMigrationDeps {
     Recovery& recovery_;
 };
 
-class IncomingMigration : IncomingMigrationDeps {
+class IncomingMigration : IncomingMigrationDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
-
     explicit IncomingMigration(const IncomingMigrationDeps& deps) : IncomingMigrationDeps(deps) {}
 
     void join(MigrationRegistry&);

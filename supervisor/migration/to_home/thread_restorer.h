@@ -21,11 +21,8 @@ struct ThreadRestorerDeps {
     IncomingMigration& incoming_;
 };
 
-class ThreadRestorer : ThreadRestorerDeps {
+class ThreadRestorer : ThreadRestorerDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
-
     explicit ThreadRestorer(const ThreadRestorerDeps& deps) : ThreadRestorerDeps(deps) {}
 
     void collect_at_home(Thread&);

@@ -17,10 +17,8 @@ struct DeferredWorkDeps {
     IncomingMigration& incoming_;
 };
 
-class DeferredWork : DeferredWorkDeps {
+class DeferredWork : DeferredWorkDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-
     explicit DeferredWork(const DeferredWorkDeps& deps) : DeferredWorkDeps(deps) {}
 
     void join(MigrationRegistry&);

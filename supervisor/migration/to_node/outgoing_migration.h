@@ -29,11 +29,8 @@ struct OutgoingMigrationDeps {
     FirstCheckpoints& first_checkpoints_;
 };
 
-class OutgoingMigration : OutgoingMigrationDeps {
+class OutgoingMigration : OutgoingMigrationDeps, DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
-
     explicit OutgoingMigration(const OutgoingMigrationDeps& deps) : OutgoingMigrationDeps(deps) {}
 
     void join(MigrationRegistry&);

@@ -201,4 +201,10 @@ std::byte* in_slot(DeputyThread&, uint64_t address, size_t bytes);
 uint64_t own_place(const DeputyThread&);
 uint64_t own_data(DeputyThread&, const void*, size_t bytes, size_t offset = 0);
 
+// The short names by which the components of a supervisor know these records.
+struct DeputyNames {
+    using Thread = DeputyThread;
+    using Process = DeputyProcess;
+};
+
 }  // namespace omx

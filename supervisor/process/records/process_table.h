@@ -8,11 +8,8 @@
 
 namespace omx {
 
-class ProcessTable {
+class ProcessTable : DeputyNames {
 public:
-    using Thread = DeputyThread;
-    using Process = DeputyProcess;
-
     size_t count_away() const;
     Thread* thread(HomeTid);
     Process* process(HomePid);
