@@ -1,5 +1,7 @@
 #include "loader/procfs/descriptor_info.h"
 
+#include <fmt/core.h>
+
 #include <sstream>
 
 #include "loader/os/cpu_usage.h"

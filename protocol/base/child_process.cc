@@ -88,7 +88,7 @@ Status keep_descriptors_only(std::span<const int> wanted) {
     std::vector<int> kept(wanted.begin(), wanted.end());
     const int null = open("/dev/null", O_RDWR | O_CLOEXEC);
     for (int fd : {STDIN_FILENO, STDOUT_FILENO})
-        if (std::ranges::count(kept, fd) == 0 && dup2(null, fd) == fd) kept.push_back(fd);
+        if (null >= 0 && std::ranges::count(kept, fd) == 0 && dup2(null, fd) == fd) kept.push_back(fd);
     kept.push_back(STDERR_FILENO);
     return close_descriptors_except(std::move(kept));
 }

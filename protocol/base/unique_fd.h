@@ -19,6 +19,7 @@ public:
     bool valid() const { return fd_ >= 0; }
     explicit operator bool() const { return valid(); }
     int release() { return std::exchange(fd_, -1); }
+    // NOLINTNEXTLINE(clang-analyzer-core.UndefinedBinaryOperatorResult): it loses track of what OMX_VALUE yields.
     void reset(int fd = -1) { if (fd_ >= 0) ::close(fd_); fd_ = fd; }
 
 private:

@@ -14,7 +14,9 @@ concept ListsFields = requires(T& value) { value.visit_fields(nullptr); };
 
 struct AnyMember {
     template <class T>
-    operator T() const;  // NOLINT(google-explicit-constructor): it has to initialise a member of any type.
+    operator T() const {  // NOLINT(google-explicit-constructor): it has to initialise a member of any type.
+        __builtin_unreachable();
+    }
 };
 
 template <class T, class... Members>

@@ -3,6 +3,7 @@
 #pragma once
 #include <vector>
 
+#include "protocol/event/alarm.h"
 #include "protocol/security/route_messages.h"
 #include "remote/process/records/guest.h"
 

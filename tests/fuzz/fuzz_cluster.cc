@@ -220,6 +220,7 @@ private:
 
 }  // namespace
 
+// NOLINTNEXTLINE(bugprone-exception-escape): an exception is a finding, and ends the fuzzer.
 int main(int argc, char** argv) {
     fuzz::Session session(argc, argv);
     auto& random = session.random;

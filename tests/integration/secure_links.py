@@ -12,7 +12,7 @@ import subprocess
 import time
 
 from context import read_line, wait_until
-from harness import frames, isolation, processes
+from harness import isolation, processes
 from harness.cluster import HOME_ADDRESS, Cluster, await_value, ip
 from harness.member import Member
 from harness.node import Node

@@ -69,7 +69,8 @@ TEST_CASE("descriptor helpers: a descriptor's info has its flags, its offset and
     CHECK(!locks[0].is_exclusive);
     CHECK(std::pair(locks[0].first, locks[0].last) == std::pair<int64_t, int64_t>(8, 11));
     CHECK(DescriptorInfo(HomePid(getpid()), file.get()).text() == info.text());
-    CHECK(cached_id_of(HomeTid(getpid()), file.get()) == cached_id_of(file.get()).value());
+    CHECK(cached_id_of(file.get()).has_value());
+    CHECK(cached_id_of(HomeTid(getpid()), file.get()) == cached_id_of(file.get()));
     CHECK(DescriptorInfo(-1).offset() == -1);
     CHECK(!cached_id_of(-1));
 }

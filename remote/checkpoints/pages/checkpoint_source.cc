@@ -132,7 +132,7 @@ void CheckpointSource::take_snapshot(GuestThread& t, Record& record) {
         (is_in_snapshot(region) && !range.everything ? later : now).push_back(range);
     }
     auto id = snapshots_.take(t, homing.regions);
-    auto source = id ? PageSource::open(*id, std::move(later)) : fail("");
+    auto source = id ? PageSource::open(*id, later) : fail("");
     if (!source) return snapshots_.end(t.process->pid);
     record.snapshot = std::move(*source);
     homing.own = std::move(now);

@@ -9,6 +9,7 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/masks.h"
 #include "protocol/base/stderr.h"

@@ -1,3 +1,4 @@
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/json.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"

@@ -87,7 +87,7 @@ bool JobAccount::answers(uint64_t client, const AskFrame& ask) {
     }
     if (request != JobRequest::name_file)
         report_.note({request == JobRequest::kill ? JobEvent::Kind::killed : JobEvent::Kind::cancelled});
-    else if (last_save_.size() < PATH_MAX)
+    else if (piece && last_save_.size() < PATH_MAX)
         last_save_ += piece->text();
     return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done}), true;
 }

@@ -196,7 +196,7 @@ void StayLog::ask_node() {
 
 void StayLog::ask_for_peak(HomePid guest) {
     queries_.ask({.task = HomeTid(guest.value), .file = ProcFile::status}, false,
-                 [this](std::optional<std::string> text) {
+                 [this](const std::optional<std::string>& text) {
                      if (auto kib = field_number(text.value_or(""), "VmHWM"))
                          report_.note({JobEvent::Kind::peak_memory, *kib});
                  });

@@ -98,8 +98,7 @@ void FirstCheckpoints::on_departure(Process& p, Departure& departure) {
     auto room = reserve(p, *guest, bytes_of(shared));
     if (room) room = present(guest->pages).keep_in_memory(present(guest->epoch).checkpoint.locked_ranges());
     if (room) protections_.share_pages(p.pid, present(guest->pages), std::move(shared));
-    auto source =
-        room ? PageSource::open(HomeTid(p.pid.value), std::move(departure.all_own)) : std::unexpected(room.error());
+    auto source = room ? PageSource::open(HomeTid(p.pid.value), departure.all_own) : std::unexpected(room.error());
     if (source) {
         storing_[p.pid] = std::make_unique<Storing>(std::move(*source), std::exchange(p.emptying, {}));
         return;

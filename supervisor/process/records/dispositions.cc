@@ -9,7 +9,7 @@ namespace omx {
 // purpose.
 static bool may_have_lost_trap_action(const DeputyProcess& p) {
     bool has_set_out = p.departure && p.departure->state.phase() > MigrationPhase::freezing;
-    return (p.state.is_remote() || p.homecoming || has_set_out) && !p.state.is_exiting() && p.trap_action;
+    return (p.state.is_remote() || p.homecoming || has_set_out) && !p.state.is_exiting();
 }
 
 Disposition disposition(DeputyProcess& p, int signal) {
@@ -18,7 +18,7 @@ Disposition disposition(DeputyProcess& p, int signal) {
     if (!status.exists() && signal != SIGKILL && !stops_by_default(signal)) return Disposition::handled;
     if ((status.mask("SigIgn") | p.used_up) & bit(signal)) return Disposition::ignored;
     if (status.mask("SigCgt") & bit(signal)) return Disposition::handled;
-    if (signal == SIGTRAP && may_have_lost_trap_action(p))
+    if (signal == SIGTRAP && p.trap_action && may_have_lost_trap_action(p))
         return p.trap_action->handler == 1 ? Disposition::ignored : Disposition::handled;
     if (ignored_by_default(signal)) return Disposition::ignored;
     if (signal != SIGSTOP && signal != SIGKILL && p.ids.is_init()) return Disposition::ignored;
