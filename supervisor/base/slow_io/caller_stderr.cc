@@ -16,11 +16,12 @@ bool reader_awaits_end(int fd) {
 
 CallerStderr::CallerStderr(Loop& loop, int fd, HomePid command, Loop::Handler before_closing) : loop_(loop) {
     if (!reader_awaits_end(fd)) return;
-    command_ = open_pidfd(command.value);
-    if (!command_) {
+    auto pidfd = open_pidfd(command.value);
+    if (!pidfd) {
         if (errno == ESRCH) redirect_to_null(fd);
         return;
     }
+    command_ = std::move(pidfd);
     loop_.watch_readable(command_.get(), [this, fd, last_words = std::move(before_closing)] {
         // The pidfd can also wake us when a thread's exec replaces the main thread.
         if (pollfd end{.fd = command_.get(), .events = POLLIN}; poll(&end, 1, 0) == 0) return;

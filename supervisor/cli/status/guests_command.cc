@@ -48,6 +48,7 @@ Status list_own_guests(const PsOptions& options) {
     if (options.where.system) OMX_TRY(address_system_service());
     auto status = OMX_VALUE(command_node("guests"));
     std::vector<HostedGuest> guests;
+    guests.reserve(status.rows.size());
     for (const auto& row : status.rows) guests.push_back({status.name, row});
     print_guests(guests, options);
     return {};
