@@ -165,7 +165,8 @@ class Structure(InDirectory):
         self.replace("supervisor/files/contents/file_server.h", "private:", "private:\nfriend class Job;")
         self.write("remote/base/long.h", "\n" * 501)
         self.replace("supervisor/job/loop/job.h", "requests_{}", "requests_{[this] { hear_link(); }}")
-        self.replace("remote/worker/worker.h", "std::bind_front(&GuestLimits::suspend_for_home, &limits_)", "{}")
+        self.replace("remote/worker/worker.h", "{setup_, std::bind_front(&CloneQueue::kernel_is_cloning, &clones_)}",
+                     "{}")
         self.replace("remote/process/records/guest.h", "struct GuestThread {",
                      "struct GuestThread {\n    int one = 1 << 9;")
         self.append("supervisor/migration/to_home/stays.cc", "void go(DeputyProcess& p) { p.homecoming.reset(); }\n")
