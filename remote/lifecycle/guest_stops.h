@@ -1,5 +1,5 @@
 // Routes guests' ptrace stops and exits to the component that waits for them. It owns no state. It may call the
-// services and the other core components. A GuestThread or GuestProcess may be gone when on_wait returns.
+// services and the other core components. A thread or process may have ended when on_wait returns.
 #pragma once
 #include "remote/checkpoints/pages/split_remaps.h"
 #include "remote/process/records/guest.h"
