@@ -399,7 +399,8 @@ void CloneQueue::clone_lost_caller(HomeTid tid) {
     auto& c = *clone_;
     auto child = c.event_child != HomeTid() ? c.event_child : c.stopped_child;
     OMX_DEBUG("{}: ended during its clone of {}", tid.value, c.number.value);
-    if (child != HomeTid()) kill(child.value, SIGKILL);
+    // A new thread ends with its caller. Killing it would also kill the thread that is executing a program.
+    if (child != HomeTid() && !c.is_thread) kill(child.value, SIGKILL);
     if (c.number != HomeTid()) undo_home_clone();
     else if (!c.is_thread) lost_clones_.insert(c.call);
     clone_.reset();
