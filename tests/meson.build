@@ -117,6 +117,8 @@ endforeach
 differential = [files('differential/run')] + run_arguments
 test('generated jobs with fixed seeds', python, depends: omxsup, suite: 'differential', timeout: 2400, priority: 3,
   args: differential + ['--seeds=0-2,4,6,7,9,12,14,16,17,19,24,25,27,28,30', '--all-paths', '--side-by-side'])
+test('generated job with placed forks', python, depends: omxsup, suite: ['differential', 'alone'], is_parallel: false,
+  args: differential + ['--seed=12', '--placed-forks'], timeout: 300)
 test('generated jobs with all fixed seeds', python, depends: omxsup, suite: ['soak', 'differential'], timeout: 2400,
   args: differential + ['--seeds=0-30', '--all-paths'])
 foreach job : ['checkpoints-in-a-long-write', 'input-changed-in-the-same-second', 'long-write-under-always']

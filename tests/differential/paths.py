@@ -73,11 +73,16 @@ def too_rare(counts_of_jobs):
             if 2 * sum(bool(counts[name]) for counts in counts_of_jobs) <= len(counts_of_jobs) >= FEW_JOBS]
 
 
+def lacks_placed_forks(counts_of_jobs):
+    """Forks leave only for a node with free CPUs, so this needs an idle machine with fewer CPUs than workers."""
+    has_too_many_cpus = len(os.sched_getaffinity(0)) >= ADDED_WORKERS
+    return not has_too_many_cpus and not any(counts["event: placed fork"] for counts in counts_of_jobs)
+
+
 def report(counts_of_jobs, skipped_places, places):
     """Prints the counts, and returns the paths that were never reached."""
     reached = sum(counts_of_jobs, collections.Counter())
     wanted = [*REQUIRED, *[FROZEN_SERVER] * ("fuse" not in skipped_places),
-              *["event: placed fork"] * (len(os.sched_getaffinity(0)) < ADDED_WORKERS),
               *[ONWARD_RECOVERY] * (not reached[NO_CGROUP]),
               *(f"place: {name}" for name in places if name not in skipped_places)]
     for name in [*wanted, *sorted(reached.keys() - wanted)]:

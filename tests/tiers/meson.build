@@ -107,11 +107,14 @@ decision_cases = '''
 
 # These run last, one at a time. The first holds a process in its exec, which disturbs every search of /proc. The others
 # have guests that compute for long, and the balancer would rightly recall those if other tests left them hardly any CPU time.
+# The cases of Open MPI run a whole cluster on the first CPU, which they cannot share.
 alone_cases = '''
   a_process_is_asked_to_move_while_it_waits_for_a_file_server the_balancer_brings_a_process_back_to_a_free_home
   a_guest_returns_for_its_calls_and_leaves_when_it_computes jobs_outlive_their_daemon_and_a_dead_node
   the_demo_shows_a_job_spread three_commands_balance_a_job a_recovered_process_is_balanced_again
-  everyday_jobs_survive_a_node_that_is_killed
+  everyday_jobs_survive_a_node_that_is_killed programs_of_open_mpi_leave_home ranks_of_open_mpi_begin_on_the_node
+  ranks_behind_a_wrapper_begin_on_the_node_if_the_user_chooses_tcp wide_begins_the_added_workers_of_a_pool_on_the_node
+  ranks_of_open_mpi_with_a_window_in_a_library_stay_at_home_and_say_so
 '''.split()
 
 # Cases that measure the load of the machine, or need its CPUs. Only the soak runs them, one at a time.
