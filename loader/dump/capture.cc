@@ -3,15 +3,16 @@
 #include "loader/dump/held_files.h"
 #include "loader/image/image_check.h"
 #include "loader/dump/mapped_files.h"
-#include "loader/dump/own_pages.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/os/proc_fields.h"
+#include "loader/pages/page_source.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/os/scheduling.h"
 #include "loader/os/text_scan.h"
 #include "loader/os/vdso_symbols.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/file_systems.h"
+#include "protocol/recorder/precondition.h"
 #include <algorithm>
 #include <elf.h>
 #include <fcntl.h>
@@ -39,39 +40,50 @@ Result<RegionKind> kind_of(const MapsEntry& e) {
     return refusal_of(e, "is of a kind not known to omxsup");
 }
 
-// The mapping of a file that cannot be opened becomes memory.
-Status capture_file(const MapsEntry& mapping, Region& region, MappedFiles& files, OwnPages& own) {
-    const auto use = OMX_VALUE(files.use(mapping));
-    if (use.index < 0) {
-        region.kind = RegionKind::anonymous;
-        return own.collect(region, -1, true);
+// An image is one frame. Only a program whose file cannot be opened comes near that size at its exec.
+Status capture_pages(const std::vector<PageRange>& ranges, Image& image) {
+    constexpr size_t kMaxBytes = kMaxFrameBytes / 4 * 3, kMaxRunBytes = 256 << 10;
+    auto source = OMX_VALUE(PageSource::open(HomeTid(image.pid.value), ranges));
+    Ranges runs;
+    while (const auto run = OMX_VALUE(source.next(kMaxRunBytes))) {
+        if (image.storage.size() > kMaxBytes)
+            return fail(fmt::format("its own memory is over {} MiB, more than one image may have", kMaxBytes >> 20));
+        runs.push_back({run->address, run->address + run->bytes.size()});
+        image.storage.insert(image.storage.end(), run->bytes.begin(), run->bytes.end());
     }
-    region.file = use.index;
-    region.file_offset = mapping.offset;
-    return own.collect(region, use.fd < 0 ? OwnPages::kUnreadFile : use.fd, false);
+    // A run may span several regions, but a content must lie in one.
+    Reader stored{View(image.storage)};
+    for (const auto& range : ranges)
+        for (const auto [start, end] : without(runs, {}, {range.start, range.end}))
+            image.contents.push_back({start, stored.raw(end - start)});
+    OMX_EXPECT(stored.finished(), image.pid.value);
+    return {};
 }
 
 Status capture_memory(const ProcDir& process, const FileRegistrar& registrar, const FoundFiles& found, Image& image) {
     const auto text = OMX_VALUE(process.read_text("maps"));
     const auto maps = OMX_VALUE(parse_maps(text));
-    const auto memory = OMX_VALUE(process.open_file("mem", O_RDONLY));
-    auto pagemap = OMX_VALUE(process.open_file("pagemap", O_RDONLY));
-    const PageMap pages(std::move(pagemap));
     MappedFiles files(process, registrar, found);
-    OwnPages own(memory.get(), pages);
+    std::vector<PageRange> ranges;
     for (const auto& mapping : maps) {
         if (mapping.is_kernels_data()) continue;
         auto& region = image.regions.emplace_back(region_of(mapping));
         region.kind = OMX_VALUE(kind_of(mapping));
         if (mapping.path == "[heap]") image.mm.brk = std::max(image.mm.brk, mapping.end);
-        if (region.kind == RegionKind::file)
-            OMX_TRY(capture_file(mapping, region, files, own));
-        else if (region.kind != RegionKind::vdso)
-            OMX_TRY(own.collect(region, -1, false));
+        if (region.kind == RegionKind::vdso) continue;
+        auto& range = ranges.emplace_back(region.start, region.end);
+        if (region.kind != RegionKind::file) continue;
+        if (const auto use = OMX_VALUE(files.use(mapping)); use.index >= 0) {
+            region.file = use.index;
+            region.file_offset = mapping.offset;
+            range.of_file = true;
+        } else {  // The mapping of a file that cannot be opened becomes memory.
+            region.kind = RegionKind::anonymous;
+            range.everything = true;
+        }
     }
     image.files = files.take_keys();
-    own.store(image);
-    return {};
+    return capture_pages(ranges, image);
 }
 
 // All actions but the ignored ones are the default ones after an exec.

@@ -1,14 +1,11 @@
 #include "loader/dump/common_files.h"
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/held_files.h"
-#include "loader/dump/mapped_files.h"
 #include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"
-#include "loader/os/task_status.h"
 #include "protocol/syscalls/remote_memory.h"
 #include <algorithm>
 #include <dirent.h>
-#include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 

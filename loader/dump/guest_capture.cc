@@ -1,6 +1,5 @@
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/capture.h"
-#include "loader/image/image_check.h"
 #include "loader/island/island.h"
 #include "loader/vdso/our_vdso.h"
 #include "loader/procfs/proc_files.h"

@@ -1,6 +1,5 @@
 #include "loader/dump/handler_frames.h"
 
-#include <sys/ucontext.h>
 #include <sys/uio.h>
 
 #include <algorithm>

@@ -1,5 +1,4 @@
 #include "loader/dump/home_capture.h"
-#include "loader/blobs.h"
 #include "loader/dump/common_files.h"
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/held_files.h"
@@ -10,7 +9,6 @@
 #include "loader/vdso/our_vdso.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/procfs/smaps.h"
-#include "loader/os/task_status.h"
 #include "loader/vdso/vdso_detours.h"
 #include "loader/os/vdso_symbols.h"
 #include "protocol/syscalls/remote_memory.h"

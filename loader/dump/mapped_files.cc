@@ -1,6 +1,5 @@
 #include "loader/dump/mapped_files.h"
 #include "loader/dump/common_files.h"
-#include "loader/image/image_check.h"
 #include "loader/os/access_time.h"
 #include "loader/os/local_files.h"
 #include <fcntl.h>
@@ -59,8 +58,7 @@ Result<MappedFiles::Use> MappedFiles::use_copy_of(const MapsEntry& e) {
 
 Result<MappedFiles::Use> MappedFiles::use(const MapsEntry& e) {
     auto [at, is_new] = known_.try_emplace(id_of(e));
-    Known& known = at->second;
-    if (!is_new) return known.use;
+    if (!is_new) return at->second;
     UniqueFd fd;
     if (is_served(e)) {
         // Its pages cannot travel as memory, because reading them would wait for the server.
@@ -69,14 +67,12 @@ Result<MappedFiles::Use> MappedFiles::use(const MapsEntry& e) {
     } else {
         fd = originals_.behind(e);
         if (!fd) fd = open(e);
-        if (!fd) return known.use;
-        known.fd.reset(::fcntl(fd.get(), F_DUPFD_CLOEXEC, 0));      // the registrar keeps the other; ours compares pages
-        if (!known.fd) return fail_errno(e.path);
+        if (!fd) return at->second;
     }
     auto key = OMX_VALUE(registrar_(std::move(fd), e.path));
     keys_.push_back(key);
-    known.use = {static_cast<int32_t>(keys_.size() - 1), known.fd.get()};
-    return known.use;
+    at->second = {static_cast<int32_t>(keys_.size() - 1)};
+    return at->second;
 }
 
 }  // namespace omx

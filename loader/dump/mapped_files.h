@@ -17,8 +17,8 @@ public:
         : process_(process), registrar_(registrar), found_(found), mounts_(HomeTid(process.pid().value)), originals_(process.pid(), HomeTid(process.pid().value)) {}
 
     // What an entry of a private file mapping became. index -1: the file can't be opened (execute-only, deleted …),
-    // so that its contents must travel as memory. A served file has no `fd`.
-    struct Use { int32_t index = -1; int fd = -1; };
+    // so that its contents must travel as memory.
+    struct Use { int32_t index = -1; };
     Result<Use> use(const MapsEntry&);
     // For one whose file can't be opened: a new file with what the mapping shows now, from offset 0.
     Result<Use> use_copy_of(const MapsEntry&);
@@ -30,14 +30,13 @@ public:
     std::vector<FileKey> take_keys() { return std::move(keys_); }
 
 private:
-    struct Known { Use use; UniqueFd fd; };
     UniqueFd open(const MapsEntry&);
     const ProcDir& process_;
     const FileRegistrar& registrar_;
     const FoundFiles& found_;
     MountView mounts_;
     OriginalFiles originals_;
-    std::map<MappedFileId, Known> known_;
+    std::map<MappedFileId, Use> known_;
     std::vector<FileKey> keys_;
 };
 

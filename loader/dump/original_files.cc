@@ -2,13 +2,11 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 #include <ctime>
 #include <filesystem>
 
 #include "loader/dump/held_files.h"
-#include "loader/dump/mapped_files.h"
 #include "loader/os/access_time.h"
 #include "loader/os/local_files.h"
 #include "loader/procfs/descriptor_info.h"

@@ -4,7 +4,6 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
-#include "loader/image/thread_state.h"
 #include "protocol/base/kernel_abi.h"
 
 namespace omx {

@@ -5,8 +5,8 @@
 #include <unistd.h>
 
 #include "loader/image/image_check.h"
-#include "loader/pages/page_digests.h"
 #include "loader/procfs/proc_files.h"
+#include "protocol/recorder/precondition.h"
 
 namespace omx {
 namespace {
@@ -86,6 +86,7 @@ Result<View> PageSource::read(uint64_t address, size_t bytes) {
 }
 
 Result<std::optional<PageSource::Run>> PageSource::next(size_t most_bytes) {
+    OMX_EXPECT(most_bytes >= kPage, tid_.value);
     constexpr size_t kComparedAtOnce = 1 << 20;  // That takes a fifth of a millisecond.
     for (size_t compared = 0;;) {
         auto changed = range_.there ? range_.there->take_changed(to_compare_) : Run();

@@ -3,14 +3,14 @@
 #include <fcntl.h>
 
 #include <algorithm>
-#include <charconv>
 #include <filesystem>
-#include <fstream>
 
 #include "loader/image/image_check.h"
+#include "loader/os/proc_fields.h"
 #include "loader/pages/family.h"
 #include "loader/pages/send_pages.h"
 #include "loader/procfs/maps.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/recorder/precondition.h"
 
 namespace omx {
@@ -22,12 +22,7 @@ constexpr uint64_t kLittleBytes = 4 << 20;  // Sending them takes some milliseco
 bool reads_past_page_tables(HomePid pid) {
     std::error_code error;
     for (const auto& entry : std::filesystem::directory_iterator(fmt::format("/proc/{}/fdinfo", pid.value), error)) {
-        std::ifstream file(entry.path());
-        std::string name, value;
-        while (file >> name >> value && name != "flags:") continue;
-        unsigned flags = 0;
-        if (name == "flags:") std::from_chars(value.data(), value.data() + value.size(), flags, 8);
-        if (flags & O_DIRECT) return true;
+        if (field_number(read_text_file(entry.path()).value_or(""), "flags", 8).value_or(0) & O_DIRECT) return true;
     }
     return static_cast<bool>(error);
 }

@@ -59,6 +59,7 @@ int64_t CallInjector::note(std::string_view doing, int64_t result) {
 }
 
 uint64_t CallInjector::put_bytes(View bytes, size_t offset) {
+    OMX_EXPECT(scratch_ != 0 || !status(), tid_.value);
     // NOLINTNEXTLINE(cppcoreguidelines-pro-type-const-cast): the kernel only reads it.
     iovec from{const_cast<std::byte*>(bytes.data()), bytes.size()};
     iovec to{reinterpret_cast<void*>(scratch(offset)), bytes.size()};
@@ -67,6 +68,7 @@ uint64_t CallInjector::put_bytes(View bytes, size_t offset) {
 }
 
 void CallInjector::get_bytes(std::span<std::byte> into) {
+    OMX_EXPECT(scratch_ != 0 || !status(), tid_.value);
     iovec to{into.data(), into.size()}, from{reinterpret_cast<void*>(scratch_), into.size()};
     if (process_vm_readv(tid_.value, &to, 1, &from, 1, 0) != std::ssize(into)) note("reading its memory", -EFAULT);
 }

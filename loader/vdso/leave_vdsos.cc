@@ -13,7 +13,6 @@
 #include <chrono>
 #include <cstring>
 #include <sys/syscall.h>
-#include <sys/ucontext.h>
 #include <sys/uio.h>
 #include <sys/wait.h>
 #include <thread>

@@ -46,7 +46,7 @@ struct Seek {
     int64_t distance = 0;
 };
 
-// fchmod or fchown with its arguments, or utimensat with its two times.
+// A node of release 0.4.0 sends this only under `Terms::is_owner`, which home does not set.
 struct SetAttributes {
     Id id = 0;
     uint32_t nr = 0;
@@ -112,7 +112,7 @@ struct Terms {
     bool reads = false, writes = false;
     bool appends = false, is_read_only = false;
     bool is_guarded = false;  // Home recalls the delegation when the content changes.
-    bool is_owner = false;
+    bool is_owner = false;    // Unused.
     uint32_t uid = 0, gid = 0;
     int64_t offset = -1;  // Negative if the offset stays with home.
     int64_t bytes = 0;    // The size of a file, or the credit of a stream.

@@ -1,6 +1,5 @@
 #include "protocol/pieces/messages.h"
 
-#include "protocol/security/hex.h"
 #include "protocol/security/sha256.h"
 
 namespace omx::pieces {

@@ -15,7 +15,6 @@
 #include "protocol/migration/migration_state.h"
 #include "protocol/migration/process_activity.h"
 #include "protocol/syscalls/table.h"
-#include "protocol/wire/frames.h"
 
 namespace omx {
 

@@ -9,7 +9,6 @@
 #include <new>
 
 #include "protocol/base/clocks.h"
-#include "protocol/wire/frames.h"
 
 namespace omx {
 
@@ -17,6 +16,7 @@ namespace {
 
 FlightRecorder private_recorder;
 FlightRecorder* recorder = &private_recorder;
+void (*echo_event)(const FlightEntry&) = nullptr;
 
 FlightEvent event_of_stop(int status) {
     if (!WIFSTOPPED(status)) return FlightEvent::stop_gone;
@@ -49,9 +49,12 @@ void share_flight_recorder() {
     if (memory != MAP_FAILED) recorder = new (memory) FlightRecorder();
 }
 
+void echo_events(void (*echo)(const FlightEntry&)) { echo_event = echo; }
+
 void record_event(FlightEvent event, pid_t id, uint32_t detail) {
     const FlightEntry entry{read_clock(CLOCK_MONOTONIC).count(), id, static_cast<uint16_t>(detail), event};
     recorder->add(entry);
+    if (echo_event) echo_event(entry);
     if (observe_event) observe_event(entry);
 }
 

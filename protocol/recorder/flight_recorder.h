@@ -103,6 +103,9 @@ const FlightRecorder& flight_recorder();
 // Starts an empty recorder in memory that later children share, so that their events can be read after their death.
 void share_flight_recorder();
 
+// From now on each event of this process is also passed to `echo`.
+void echo_events(void (*echo)(const FlightEntry&));
+
 void record_event(FlightEvent, pid_t id, uint32_t detail = 0);
 // `status` is a result of waitpid(2).
 FlightEntry entry_of_stop(pid_t tid, int status);

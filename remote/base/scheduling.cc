@@ -1,5 +1,4 @@
 #include "remote/base/scheduling.h"
-#include "remote/base/debug.h"
 #include <algorithm>
 #include <sched.h>
 #include <sys/resource.h>
@@ -63,7 +62,6 @@ void SchedulingHere::apply(HomeTid tid, const Scheduling& at_home, bool folds) c
     if (s.nice != now->nice) syscall(SYS_setpriority, PRIO_PROCESS, tid.value, s.nice);
     if (s.cpus != now->cpus)
         syscall(SYS_sched_setaffinity, tid.value, s.cpus.words().size() * sizeof(uint64_t), s.cpus.words().data());
-    OMX_DEBUG("{}: class {}, nice {}, {} words of CPUs", tid.value, s.policy, s.nice, s.cpus.words().size());
 }
 
 void allow_own_priority() {

@@ -10,7 +10,6 @@
 #include <linux/sched.h>
 #include <sched.h>
 #include <sys/syscall.h>
-#include <sys/wait.h>
 
 #include <algorithm>
 #include <csignal>
@@ -19,7 +18,6 @@
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
-#include "remote/base/debug.h"
 #include "remote/checkpoints/families/families.h"
 #include "remote/files/cache/descriptor_calls.h"
 #include "remote/files/mappings/guest_mappings.h"
@@ -238,8 +236,7 @@ void CloneQueue::on_clone_event(Thread& t) {
 }
 
 // The first stop of a task that nobody knows yet: only a clone of a guest makes one.
-void CloneQueue::on_unknown_stop(HomeTid tid, int status) {
-    OMX_DEBUG("{}: first stop, status {:#x}", tid.value, status);
+void CloneQueue::on_unknown_stop(HomeTid tid) {
     if (!clone_ || !clone_->running) { kill(tid.value, SIGKILL); return; }
     clone_->stopped_child = tid;
     finish_clone_if_ready();
@@ -297,7 +294,6 @@ void CloneQueue::finish_clone_if_ready() {
     }
     if (!c.blocks_all)
         for (auto tid : {c.number, c.caller}) tracee::set_signal_mask(tid, c.mask);
-    OMX_DEBUG("{}: made {} {}", c.caller.value, c.is_thread ? "thread" : "process", c.number.value);
     clone_.reset();
     signals_.catch_up(p);
     if (!c.is_thread) source_.join_homing(parent, p);
@@ -310,7 +306,6 @@ void CloneQueue::finish_clone_if_ready() {
 // Somebody else got the number. The child has not run: it goes, and the caller tries again.
 void CloneQueue::wrong_number(Thread& caller) {
     auto& c = *clone_;
-    OMX_DEBUG("{}: clone made {} instead of {}", caller.tid.value, c.event_child.value, c.number.value);
     if (c.is_thread || ++c.attempts > kMaxAttempts) {
         kill(c.event_child.value, SIGKILL);
         return forwarder_.lose(*caller.process, SYS_clone, {c.flags},
@@ -332,7 +327,6 @@ void CloneQueue::on_call_end_stop(Thread& t) {
                             fmt::format("can't execute the stub: {}", std::strerror(static_cast<int>(-regs.rax))));
     if (!clone_ || clone_->caller != t.tid) return injector_.resume(t);
     auto result = static_cast<int64_t>(regs.rax);
-    OMX_DEBUG("{}: clone ended natively with {}", t.tid.value, result);
     if (result > 0 || result == -abi::kErestartNoIntr) {        // signals are still blocked: straight to its TRACE stop
         clone_->running = false;
         put_in_front_of_held_call(t);
@@ -398,7 +392,6 @@ void CloneQueue::clone_lost_caller(HomeTid tid) {
     if (!clone_ || clone_->caller != tid) return;
     auto& c = *clone_;
     auto child = c.event_child != HomeTid() ? c.event_child : c.stopped_child;
-    OMX_DEBUG("{}: ended during its clone of {}", tid.value, c.number.value);
     // A new thread ends with its caller. Killing it would also kill the thread that is executing a program.
     if (child != HomeTid() && !c.is_thread) kill(child.value, SIGKILL);
     if (c.number != HomeTid()) undo_home_clone();

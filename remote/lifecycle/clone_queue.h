@@ -57,7 +57,7 @@ public:
     void disturb_clone(const Thread&);
     void on_clone_event(Thread&);
     void on_call_end_stop(Thread&);
-    void on_unknown_stop(HomeTid, int status);
+    void on_unknown_stop(HomeTid);
     void clone_lost_thread(HomeTid);
     void clone_lost_caller(HomeTid);
     // True if the reply is to a clone that no thread waits for.

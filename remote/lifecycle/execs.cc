@@ -7,7 +7,6 @@
 
 #include "loader/dump/capture.h"
 #include "loader/image/thread_state.h"
-#include "remote/base/debug.h"
 #include "remote/files/cache/metadata_cache.h"
 #include "remote/forwarding/signals/signal_masks.h"
 #include "remote/forwarding/syscalls/syscall_forwarder.h"
@@ -88,7 +87,6 @@ static std::optional<GuestAddr> write_exec_strings(GuestThread& t, const user_re
 // The process has one thread now, with the leader's number, whoever called execve; descriptors of ours are closed.
 void Restorer::on_exec_event(Thread& t) {
     auto& p = *t.process;
-    OMX_DEBUG("{}: executes the stub", p.pid.value);
     auto threads = p.threads;
     registry_.forget(p, ProgramEnd::exec);
     auto restore = restores_.find(p.pid);

@@ -37,10 +37,9 @@ void GuestStops::on_wait(HomeTid tid, int status, const rusage& usage) {
     if (t) journals_.before_stop(*t);
     if (WIFSTOPPED(status)) {
         if (t) on_stop(*t, status);
-        else clones_.on_unknown_stop(tid, status);
+        else clones_.on_unknown_stop(tid);
         return;
     }
-    OMX_DEBUG("{}: ended, status {:#x}", tid.value, status);
     if (t && t->process->listener && t->process->listener->stops()) t->process->listener->stops()->forget(tid);
     // A leader's end is reported when all other threads have been reaped.
     if (auto p = guests_.process(HomePid(tid.value))) return on_process_end(*p, status, usage);
@@ -50,7 +49,6 @@ void GuestStops::on_wait(HomeTid tid, int status, const rusage& usage) {
 
 void GuestStops::on_stop(Thread& t, int status) {
     int event = status >> 16, signal = WSTOPSIG(status);
-    OMX_DEBUG("{}: stopped, event {}, signal {}", t.tid.value, event, signal);
     if (auto listener = t.process->listener; listener && listener->stops())
         if (auto call = listener->stops()->on_stop(t.tid, status, t.injected || t.lent_moment ? PTRACE_SYSCALL : PTRACE_CONT))
             return forwarder_.on_call(*listener, *call);
@@ -80,7 +78,6 @@ void GuestStops::on_trace_stop(Thread& t) {
     if (!t.process->listener) return restorer_.on_stub_exec_stop(t);
     if (!tracee::registers(t.tid, t.at_stop)) return;
     auto nr = static_cast<uint32_t>(t.at_stop.orig_rax);
-    OMX_DEBUG("{}: {} held", t.tid.value, call_name(nr));
     if (nr == SYS_rt_sigreturn && t.process->stage != Process::Stage::running) return restorer_.start_image(t);
     if (t.process->homing && !clones_.has_to_clone(t)) return note_held_wait(t), injector_.rerun_held_call(t);             // at home
     if (nr == SYS_mremap && split_remaps_.should_go_home(t)) {

@@ -46,7 +46,6 @@ void Restorer::begin_exec(Thread& t) {
 }
 
 void Restorer::on_image(const ImageFrame& frame) {
-    OMX_DEBUG("{}: image of {} bytes, exec {}", frame.pid.value, frame.image.size(), frame.is_exec);
     auto begun = restores_.extract(frame.pid);
     if (begun && frame.is_exec && begun.mapped()->begun && begun.mapped()->body.empty()) {
         begun.mapped()->body.assign(frame.image.begin(), frame.image.end());
@@ -391,7 +390,6 @@ void Restorer::start_image(Thread& t) {
     programs_.on_start(p, is_exec, r.arrives);
     if (r.arrives) p.arrival = arrival_of(r);
     restores_.erase(it);
-    OMX_DEBUG("{}: {}", p.pid.value, p.arrival ? "has room" : "runs");
     if (p.arrival && !p.arrival->lazy.empty()) return mappings_.watch_arrivals_files(p);
     if (p.arrival) return link_.send(FrameType::ready, 0, ReadyFrame{p.pid, {}});
     link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});

@@ -5,7 +5,6 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/faults.h"
-#include "remote/base/debug.h"
 #include "remote/migration/migration_source.h"
 
 namespace omx {
@@ -21,7 +20,6 @@ bool MigrationSource::dies_at_home(Thread& t, const siginfo_t& info, bool from_h
     bool is_default = !((status.mask("SigCgt") | status.mask("SigIgn")) >> (signal - 1) & 1);
     // In memory where others go on running nothing can be asked of it: it dies here, without a core.
     if (!is_default || has_next_program(p.pid) || shares_all_memory(p)) return false;
-    OMX_DEBUG("{}: goes home to die of signal {}", t.tid.value, signal);
     auto name = fmt::format("SIG{}", sigabbrev_np(signal));
     PendingSignal last{t.tid, info};
     set_out(p, {.state{MigrationKind::source, p.pid}, .reason = name + " leaves a core file",

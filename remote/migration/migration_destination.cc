@@ -21,7 +21,6 @@
 
 #include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
-#include "loader/restore/restore.h"
 #include "loader/tracing/next_stop.h"
 #include "loader/tracing/thread_steps.h"
 #include "protocol/base/kernel_abi.h"
@@ -89,7 +88,6 @@ void MigrationDestination::forget_early_expect(HomePid pid) {
 }
 
 void MigrationDestination::on_arrival(const ArrivalFrame& frame) {
-    OMX_DEBUG("{}: arrives, image of {} bytes", frame.pid.value, frame.image.size());
     if (auto p = guests_.process(frame.pid); p && p->killed && p->image_error) return;     // home is about to hear of that
     if (restorer_.restore_of(frame.pid) || restorer_.is_here(frame.pid))
         return session_.link_ended({fmt::format("home sent {}, which is here", frame.pid.value), EPROTO});
@@ -134,7 +132,6 @@ void MigrationDestination::make_threads(Process& p) {
         if (s.rseq && p.folds_cpus) keep_rseq_unregistered(*guests_.thread(s.tid), {s.rseq, s.rseq_size, s.rseq_signature});
     be_first_to_die(p.pid, false);
     p.arrival->is_complete = true;
-    OMX_DEBUG("{}: is here, with {} threads", p.pid.value, threads.size());
     link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
 }
 
@@ -185,7 +182,6 @@ void MigrationDestination::on_go_on(const KillFrame& frame) {
     if (!p || p->killed || !p->arrival) return;
     auto arrival = std::move(p->arrival);
     p->route = {};
-    OMX_DEBUG("{}: goes on", p->pid.value);
     if (!setup_.owner.empty()) node_log(fmt::format("process {} of {} arrives", p->pid.value, setup_.owner));
     mappings_.look_at_shared();
     timekeeper_.take_up_cpu_timers(*p, arrival->cpu_timers);

@@ -10,29 +10,22 @@
 //   kill      home has it all: what is left here ends unseen.
 #include "remote/migration/migration_source.h"
 
-#include <linux/prctl.h>
 #include <sched.h>
 #include <sys/syscall.h>
-#include <sys/time.h>
 #include <sys/wait.h>
 
 #include <algorithm>
 #include <csignal>
 
-#include "loader/blobs.h"
 #include "loader/dump/guest_capture.h"
 #include "loader/image/protection_keys.h"
 #include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
-#include "loader/os/vdso_symbols.h"
 #include "loader/pages/send_pages.h"
-#include "loader/restore/restore.h"
-#include "loader/tracing/next_stop.h"
 #include "loader/tracing/resumed_call.h"
 #include "loader/tracing/thread_steps.h"
 #include "loader/vdso/leave_vdsos.h"
 #include "protocol/base/masks.h"
-#include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
 #include "remote/base/node_log.h"
@@ -246,7 +239,6 @@ void MigrationSource::rest(Thread& t, Resume how) {
     }
     if (comes && !is_fault(info)) t.undelivered.push_back({t.tid, info});
     t.call.rest();
-    OMX_DEBUG("{}: at rest", t.tid.value);
     ask_to_leave(*t.process);
 }
 

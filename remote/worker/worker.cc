@@ -3,7 +3,6 @@
 #include "remote/worker/worker.h"
 #include "protocol/transport/dispatch.h"
 
-#include <fcntl.h>
 #include <sys/wait.h>
 
 #include <algorithm>
@@ -12,7 +11,6 @@
 #include "loader/os/scheduling.h"
 #include "protocol/transport/pass_socket.h"
 #include "protocol/wire/kill_kind.h"
-#include "remote/base/debug.h"
 
 namespace omx {
 
@@ -167,7 +165,6 @@ void Worker::on_clock(const ClockFrame& frame) {
     bool more = !clocks_.settled() && (clocks_.gap().samples() < kQuestionsAtFirst || !clocks_.may_settle());
     unsigned at_work = setup_.load ? std::max(1u, load_.runnable()) - 1 : 0;                  // but for us
     if (more || !frame.asked) link_.send(FrameType::clock_ask, thread_cpu_time() / std::chrono::microseconds(1), ClockAsk{clocks_.now(), at_work});
-    OMX_DEBUG("home's clock is {} ns ahead, within {} ns", clocks_.gap().ahead(), clocks_.gap().uncertainty());
     if (clocks_.settled() || !clocks_.may_settle()) return;
     destination_.take_early_expects();
     restorer_.start_waiting_stubs();

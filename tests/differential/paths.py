@@ -20,7 +20,6 @@ SERVED = {
     "cache: asynchronous close": ("close", "told"),
     "cache: empty polls": ("poll", "served_on_node"),
     "delegation: writes to files": ("pwrite64", "served_on_node"),
-    "delegation: attributes of written files": ("fchmod", "served_on_node"),
     "delegation: read-ahead": ("preadv", "served_on_node"),
     "delegation: writes to pipes": ("writev", "served_on_node"),
     "delegation: pipes between guests": ("readv", "served_on_node"),

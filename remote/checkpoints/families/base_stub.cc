@@ -1,7 +1,5 @@
 #include "remote/checkpoints/families/base_stub.h"
 
-#include <sys/wait.h>
-
 #include "loader/stub/plan.h"
 #include "loader/tracing/next_stop.h"
 #include "loader/tracing/tracee.h"

@@ -1,7 +1,6 @@
 #include "remote/daemon/cluster/load_meter.h"
 
 #include <algorithm>
-#include <numeric>
 #include <sstream>
 
 #include "loader/os/cpu_usage.h"

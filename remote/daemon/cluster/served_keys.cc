@@ -1,7 +1,6 @@
 #include "remote/daemon/cluster/served_keys.h"
 
 #include "protocol/security/gossip_seal.h"
-#include "protocol/security/hex.h"
 #include "remote/base/node_log.h"
 
 namespace omx {

@@ -1,7 +1,6 @@
 #include "remote/daemon/gate/gate_process.h"
 
 #include "protocol/base/child_process.h"
-#include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "remote/base/node_log.h"
 #include "remote/daemon/helpers/file_helper.h"

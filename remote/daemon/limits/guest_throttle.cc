@@ -4,7 +4,6 @@
 #include <cmath>
 
 #include "protocol/base/descriptor_io.h"
-#include "remote/daemon/limits/guest_cgroups.h"
 
 namespace omx {
 namespace {

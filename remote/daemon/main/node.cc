@@ -15,7 +15,6 @@
 #include "protocol/base/stderr.h"
 #include "protocol/base/text.h"
 #include "remote/daemon/cluster/cluster_service.h"
-#include "remote/base/debug.h"
 #include "remote/daemon/helpers/export_process.h"
 #include "remote/daemon/gate/gate_process.h"
 #include "remote/daemon/gate/listening.h"
@@ -25,7 +24,6 @@
 #include "remote/daemon/gate/newcomers.h"
 #include "protocol/transport/pass_socket.h"
 #include "remote/daemon/gate/refusals.h"
-#include "remote/daemon/main/sandbox.h"
 #include "remote/daemon/main/session.h"
 #include "remote/daemon/main/start_conditions.h"
 #include "remote/process/records/stop_signals.h"
@@ -41,7 +39,6 @@
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/un.h>
 #include <sys/wait.h>
 
 namespace omx {

@@ -5,7 +5,6 @@
 #include "loader/vdso/node_vdso.h"
 #include "loader/image/cpu_needs.h"
 #include "protocol/wire/release_check.h"
-#include "loader/procfs/warm_up.h"
 #include "protocol/base/allowance.h"
 #include "protocol/base/stderr.h"
 #include "protocol/security/handshakes.h"
@@ -32,7 +31,6 @@ namespace {
 constexpr int kHandshakeMs = 10'000;
 constexpr uint32_t kGreatestPidMax = 1u << 22;                 // of any Linux
 constexpr uint32_t kLongestGrace = 86400;                      // seconds
-constexpr int kHeapAhead = 512 << 10;
 
 void complain(const std::string& line) { print_to_stderr("omxsup node: {}\n", line); }
 
@@ -200,6 +198,7 @@ int serve(SessionSetup setup, const NodeOptions& options, Readiness ready) {
     tell(setup.news, fmt::format("job {} of {}\n{}\n{}", home->job, owner, printable(home->command.substr(0, 400)), home->boot_id));  // home waits for the hello, and the daemon for nothing
     setup.news.reset();
     if (!owner.empty()) node_log(fmt::format("job {} of {} begins: {}", home->job, owner, home->command));
+    if (debugging()) echo_events([](const FlightEntry& entry) { OMX_DEBUG("{}: {}", entry.id, FlightLabel(entry).text()); });
     OMX_DEBUG("job {} of {}: {} (loop: {})", home->job, home->host, home->command, loop->kind());
     Worker worker(std::move(worker_setup), *loop, link);
     auto ended = worker.run();
@@ -268,10 +267,7 @@ Result<Readiness> get_ready(const SessionSetup& setup, const NodeOptions& option
         _exit(1);
     }
     report.reset();
-    if (!setup.socket) {
-        warm_up(kHeapAhead);
-        take_link(setup);
-    }
+    if (!setup.socket) take_link(setup);
     if (!setup.socket) _exit(0);               // the node has ended
     setup.door.reset();
     prctl(PR_SET_NAME, "omxsup-worker");

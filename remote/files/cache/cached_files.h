@@ -4,7 +4,6 @@
 #include <deque>
 #include <functional>
 #include <map>
-#include <set>
 
 #include "protocol/metadata/messages.h"
 #include "remote/files/contents/contents.h"
@@ -56,8 +55,7 @@ private:
     void invalidate(PinId);
     void fill(const File&, View content);
     bool load_from_node(const File&);
-    void fetch(const File&, uint64_t bytes, const cache::FileReference&, bool is_awaited);
-    void fetch_after(PinId missed);
+    void fetch(const File&, uint64_t bytes, const cache::FileReference&);
 
     Contents& contents_;
     std::function<void(const cache::FromNode&)> tell_;
@@ -66,8 +64,6 @@ private:
     std::deque<std::pair<std::weak_ptr<CachedFile>, size_t>> filled_;  // The oldest content is the first.
     size_t held_bytes_ = 0;
     uint64_t last_fetch_ = 0, retired_ = 0;
-    // No key tells that two containers have one image, so its files are fetched for each. These have been read in any.
-    std::set<std::string, std::less<>> read_in_images_;
 };
 
 }  // namespace omx

@@ -8,7 +8,6 @@
 #include "protocol/base/dirents.h"
 #include "protocol/base/file_systems.h"
 #include "protocol/metadata/container_paths.h"
-#include "protocol/syscalls/judges.h"
 #include "remote/base/debug.h"
 #include "remote/files/cache/descriptor_calls.h"
 #include "remote/files/cache/metadata_cache.h"

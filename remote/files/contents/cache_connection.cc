@@ -2,7 +2,6 @@
 
 #include "protocol/base/descriptor_io.h"
 #include "protocol/recorder/precondition.h"
-#include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 
 namespace omx {

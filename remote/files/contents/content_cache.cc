@@ -9,7 +9,6 @@
 
 #include <algorithm>
 
-#include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "remote/files/contents/cache_connection.h"
 #include "remote/files/contents/memory_file.h"

@@ -1,5 +1,4 @@
 #include "remote/files/contents/contents.h"
-#include "remote/base/debug.h"
 #include <algorithm>
 #include <sys/stat.h>
 
@@ -77,7 +76,6 @@ void Contents::want(const FileKey& key, Done done) {
     fetch.file = std::move(*file);
     if (key.bytes == 0) return finish(fetch);
     auto id = next_request_++;
-    OMX_DEBUG("fetching {} bytes of inode {} as request {}", key.bytes, key.inode, id);
     fetches_.emplace(id, std::move(fetch));
     read_(key, 0, key.bytes, std::bind_front(&Contents::on_part, this, id));
 }

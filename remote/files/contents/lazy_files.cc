@@ -1,10 +1,8 @@
 #include "remote/files/contents/lazy_files.h"
 #include "loader/os/memory_left.h"
-#include "remote/base/debug.h"
 #include "remote/files/contents/memory_file.h"
 #include <algorithm>
 #include <fcntl.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -66,7 +64,6 @@ void LazyFile::ask(uint64_t from, uint64_t end) {
         }
         auto begin = begin_of_request(at), stop = end_of_request(at, begin, end);
         auto id = ++last_request_;
-        OMX_DEBUG("fetching {} bytes at {:#x} of inode {}", stop - begin, begin, key_.inode);
         requests_.emplace(id, Request{begin, stop});
         files_.read_(key_, begin, stop, [weak = weak_from_this(), id](const FilePart& part) {
             if (auto file = weak.lock()) file->on_part(id, part);

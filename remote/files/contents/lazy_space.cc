@@ -1,9 +1,8 @@
+#include "protocol/base/descriptor_io.h"
 #include "remote/files/contents/lazy_space.h"
-#include "loader/dump/capture.h"
 #include <algorithm>
 #include <fcntl.h>
 #include <filesystem>
-#include <fstream>
 #include <linux/userfaultfd.h>
 #include <sys/ioctl.h>
 #include <sys/syscall.h>
@@ -24,9 +23,7 @@ Status shake_hands(int fd) {
 // many small pages, with zeroes in the gaps, also where a guest has only been advised to want them (khugepaged, before
 // 6.4). The file says "always within_size advise [never] deny force"; that of one size has "inherit" too.
 bool huge_memfds(const std::filesystem::path& file) {
-    std::ifstream in(file);
-    std::string text;
-    std::getline(in, text);
+    const auto text = first_line(file);
     return !text.empty() && !text.contains("[never]") && !text.contains("[deny]") && !text.contains("[inherit]");
 }
 

@@ -1,7 +1,6 @@
 #include "remote/files/contents/shared_copies.h"
 #include "loader/dump/guest_capture.h"
 #include "loader/os/memory_left.h"
-#include "remote/base/debug.h"
 #include <algorithm>
 #include <fcntl.h>
 #include <sys/mman.h>
@@ -180,7 +179,6 @@ bool SharedCopies::sealed_off(const File& f) { return fcntl(f.memfd->get(), F_AD
 void SharedCopies::done(uint64_t handle) {
     auto it = files_.find(handle);
     if (it == files_.end()) return;
-    OMX_DEBUG("shared file {} is done", handle);
     if (it->second->writable) tell(*it->second), tell_large(*it->second);
     link_.send(FrameType::shared_done, 0, SharedDone{handle, it->second->grants});
     files_.erase(it);

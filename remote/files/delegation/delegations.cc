@@ -22,7 +22,6 @@ constexpr int64_t kMaxBufferBytes = 64 << 20;
 constexpr uint32_t kMaxForwardedBytes = 32 << 20;  // Well within one frame.
 
 bool opens(uint32_t nr) { return nr == SYS_openat || nr == SYS_open || nr == SYS_creat; }
-bool sets_attributes(uint32_t nr) { return nr == SYS_fchmod || nr == SYS_fchown || nr == SYS_utimensat; }
 int descriptor_of(const GuestCall& call) { return static_cast<int>(call.args[0]); }
 int file_of(const GuestCall& call) { return static_cast<int>(call.args[call.nr == SYS_mmap ? 4 : 0]); }
 
@@ -86,10 +85,10 @@ bool Delegations::serves(Thread& t, const GuestCall& call) {
 bool Delegations::try_to_serve(Thread& t, const GuestCall& call) {
     auto& p = *t.process;
     auto use = DescriptorUse::of(call.nr, call.args);
-    if ((!use.transfers() && call.nr != SYS_lseek && !sets_attributes(call.nr)) || !may_delegate_to(p)) return false;
+    if ((!use.transfers() && call.nr != SYS_lseek) || !may_delegate_to(p)) return false;
     auto* held = find(p.pid, descriptor_of(call));
     if (held ? held->direct != nullptr : !pipes_.has(p.pid, descriptor_of(call))) return false;
-    if (use.kind == Use::writes || sets_attributes(call.nr)) keep_order(p);
+    if (use.kind == Use::writes) keep_order(p);
     if (!held) return pipes_.serve(t, call);
     ParkedCall parked{t.tid, call};
     auto outcome = attempt(*held, t, parked);
@@ -133,7 +132,6 @@ CallOutcome Delegations::attempt(Delegation& held, Thread& t, ParkedCall& parked
     if (is_long_read(call)) return reader_.read_long(held, t, parked);
     if (call.nr == SYS_lseek) return reader_.seek(held, static_cast<int64_t>(call.args[1]), call.args[2]);
     if (held.terms.writes) guests_.late_changes().note(held.terms.inode);
-    if (sets_attributes(call.nr)) return writer_.set_attributes(held, t, call);
     auto transfer = GuestTransfer::of(t, call);
     if (!transfer) return {};
     return transfer->writes ? writer_.write(held, t, *transfer) : reader_.read(held, t, *transfer);

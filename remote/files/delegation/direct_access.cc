@@ -5,7 +5,6 @@
 #include <sys/socket.h>
 #include <sys/syscall.h>
 
-#include "loader/dump/capture.h"
 #include "loader/procfs/mapped_file_id.h"
 #include "protocol/base/clocks.h"
 #include "protocol/base/waiting.h"

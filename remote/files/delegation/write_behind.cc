@@ -1,21 +1,10 @@
 #include "remote/files/delegation/write_behind.h"
 
-#include <sys/stat.h>
-#include <sys/syscall.h>
-
 namespace omx {
 
 using namespace delegation;
 
 namespace {
-
-bool is_valid_nanoseconds(int64_t value) {
-    return (value >= 0 && value < std::nano::den) || value == UTIME_NOW || value == UTIME_OMIT;
-}
-
-bool keeps_id(uint64_t argument, uint32_t id) {
-    return static_cast<uint32_t>(argument) == id || static_cast<uint32_t>(argument) == UINT32_MAX;
-}
 
 // A run of adjacent writes takes its bytes, and the rest of a block at either end.
 uint64_t space_for(const Delegation& file, int64_t offset, uint64_t bytes) {
@@ -92,25 +81,6 @@ void WriteBehind::on_credit(Delegation& stream, const Credit& credit) {
     stream.written = credit.written;
     stream.limit = credit.written + credit.room;
     if (stream.sent != stream.written) outbox_.send_now();
-}
-
-CallOutcome WriteBehind::set_attributes(Delegation& file, GuestThread& thread, const GuestCall& call) {
-    const auto& args = call.args;
-    if (!file.terms.is_owner || !may_write(file) || !fits_window(sizeof(SetAttributes))) return {};
-    SetAttributes change{file.id, call.nr, {static_cast<int64_t>(args[1]), static_cast<int64_t>(args[2])}};
-    if (call.nr == SYS_fchown && (!keeps_id(args[1], file.terms.uid) || !keeps_id(args[2], file.terms.gid))) return {};
-    if (call.nr == SYS_utimensat) {
-        auto& memory = thread.process->memory;
-        memory.through(thread.tid);
-        change.values = {0, UTIME_NOW, 0, UTIME_NOW};
-        if (args[1] || args[3] || (args[2] && !read_object(memory, args[2], change.values)) ||
-            !is_valid_nanoseconds(change.values[1]) || !is_valid_nanoseconds(change.values[3]))
-            return {};
-    }
-    outbox_.add(change);
-    take_from_window(sizeof change);
-    outbox_.send_soon();
-    return CallOutcome::done(0);
 }
 
 }  // namespace omx

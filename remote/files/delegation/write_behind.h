@@ -1,4 +1,4 @@
-// Lets writes and changes of attributes leave without a reply: to files within a window, and to streams by credit.
+// Lets writes leave without a reply: to files within a window, and to streams by credit.
 #pragma once
 #include <deque>
 
@@ -11,8 +11,6 @@ public:
     WriteBehind(DelegationOutbox& outbox, Freshness& freshness) : outbox_(outbox), freshness_(freshness) {}
 
     CallOutcome write(Delegation&, GuestThread&, const GuestTransfer&);
-    // fchmod, fchown, or utimensat without a path.
-    CallOutcome set_attributes(Delegation&, GuestThread&, const GuestCall&);
     void on_credit(Delegation&, const delegation::Credit&);
     // Reserves up to so much for writes of the guest's island, until end_loans().
     Loan lend(const Delegation&, uint64_t bytes);

@@ -1,7 +1,6 @@
 #include "remote/files/exports/record_locks.h"
 #include "loader/procfs/descriptor_info.h"
 
-#include <fcntl.h>
 #include <sys/mman.h>
 
 #include <algorithm>

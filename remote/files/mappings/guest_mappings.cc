@@ -5,7 +5,6 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
-#include "remote/base/debug.h"
 #include "remote/files/delegation/delegations.h"
 #include "remote/forwarding/syscalls/syscall_forwarder.h"
 #include "remote/lifecycle/restorer.h"

@@ -91,7 +91,6 @@ void GuestMappings::lazy_mapping_made(Thread& t, uint64_t at) {
     auto& [args, file] = *t.lazy_mapping;
     if (auto watched = space.watch(at, at + page_up(args[1])); !watched) return give_up_laziness(t, watched.error());
     space.add(file);
-    OMX_DEBUG("{}: {} bytes at {:#x} are mapped lazily", t.tid.value, args[1], at);
     auto done = [this, at](Thread& thread) {
         thread.lazy_mapping.reset();
         injector_.end_injecting(thread, at);
@@ -172,7 +171,6 @@ void GuestMappings::fill_hole(Process& owner, uint64_t page) {
     auto& space = owner.space;
     auto hole = owner.memory.lazily_mapped(GuestAddr(page));
     if (!hole) return space->wake(page);                                 // no longer: another touch will show
-    OMX_DEBUG("{}: waits for {:#x}, which is {:#x} in its file", owner.pid.value, page, hole->from);
     hole->file->want(hole->from, hole->from + 1, [this, page, watched = std::weak_ptr(space)](Status got) {
         auto there = watched.lock();
         if (!there) return;
@@ -215,8 +213,6 @@ void GuestMappings::childs_mappings_watched(Thread& t, int number) {
 
 // The call begins anew when the content is here, natively: signals that have come meanwhile are handled first.
 void GuestMappings::wait_for_content(Thread& t, uint64_t notification, const ProcessMemory::Missing& missing) {
-    OMX_DEBUG("{}: its call needs {} bytes at {:#x} of a mapped file", t.tid.value, missing.end - missing.from,
-              missing.from);
     t.site_to_rewrite = 0;
     t.content_wanted = ++last_wanted_;
     missing.file->want(missing.from, missing.end,

@@ -1,14 +1,12 @@
 // Guests' shared mappings of home's files (shared_copies.h): made here, told of ahead of everything that a guest says,
 // and once in a while in between, for those at home who only read the file.
 #include <fcntl.h>
-#include <sys/mman.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
 
 #include "loader/dump/guest_capture.h"
 #include "protocol/base/kernel_abi.h"
-#include "remote/base/debug.h"
 #include "remote/files/delegation/delegations.h"
 #include "remote/files/mappings/guest_mappings.h"
 #include "remote/forwarding/syscalls/syscall_forwarder.h"
@@ -51,7 +49,6 @@ void GuestMappings::map_shared(Thread& t, const GuestCall& call, const FileKey& 
     auto file = shared_copies_.take(key, grant);
     if (!file) return install_and_proceed(t.tid, call, std::unexpected(file.error()));
     auto& p = *t.process;
-    OMX_DEBUG("{}: maps shared file {}, {} bytes", t.tid.value, key.handle, key.bytes);
     // Its calls must come behind what it has written, which we tell.
     p.alone = false;
     t.maps_shared = key.handle;

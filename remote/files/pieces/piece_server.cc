@@ -1,6 +1,5 @@
 #include "remote/files/pieces/piece_server.h"
 
-#include "protocol/security/hex.h"
 #include "protocol/transport/descriptor_message.h"
 #include "protocol/transport/pass_socket.h"
 #include "remote/files/pieces/source_links.h"

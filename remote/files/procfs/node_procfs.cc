@@ -6,7 +6,6 @@
 #include <unistd.h>
 
 #include "loader/os/task_status.h"
-#include "loader/procfs/proc_files.h"
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/masks.h"
 #include "remote/base/debug.h"

@@ -2,11 +2,9 @@
 
 #include <sys/mman.h>
 
-#include <algorithm>
 #include <csignal>
 
 #include "loader/restore/restore.h"
-#include "remote/base/debug.h"
 #include "remote/files/cache/metadata_cache.h"
 #include "remote/forwarding/island/site_rewriting.h"
 #include "remote/process/records/guest_registry.h"

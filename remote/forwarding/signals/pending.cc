@@ -12,7 +12,6 @@
 #include "loader/os/task_status.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
-#include "remote/base/debug.h"
 #include "remote/forwarding/signals/signal_delivery.h"
 #include "remote/forwarding/signals/signal_masks.h"
 #include "remote/forwarding/syscalls/syscall_forwarder.h"
@@ -111,7 +110,6 @@ bool SignalMasks::hands_back(Thread& t, int status) {
     auto& p = *t.process;
     bool is_event = status >> 16, is_at_call = WSTOPSIG(status) == (SIGTRAP | 0x80);
     if (siginfo_t info{}; !is_event && !is_at_call && tracee::signal_info(t.tid, info)) {
-        OMX_DEBUG("{}: hands signal {} back", t.tid.value, info.si_signo);
         real_siginfo(p, info.si_code == SI_TKILL ? t.tid : HomeTid(), info);
         link_.send(FrameType::signal, 0, SignalFrame{p.pid, t.tid, info});
         if (t.told++; !t.may_run_ahead()) tracee::set_signal_mask(t.tid, ~uint64_t{0});

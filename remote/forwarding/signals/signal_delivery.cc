@@ -11,16 +11,13 @@
 #include <sys/ucontext.h>
 
 #include <algorithm>
-#include <bit>
 #include <csignal>
 
-#include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
 #include "loader/vdso/rest_call.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
-#include "remote/base/debug.h"
 #include "remote/files/delegation/delegations.h"
 #include "remote/files/mappings/guest_mappings.h"
 #include "remote/files/mappings/remote_accesses.h"
@@ -121,7 +118,6 @@ void SignalDelivery::on_signal(const SignalFrame& from_home) {
     if (times_all && p->threads.size() > 1) frame.tid = who_is_timed(*p, signal);
     else if (frame.info.si_code != SI_TKILL) frame.tid = who_takes(*p, frame.tid, signal);
     if (times_all) as_the_kernels(frame.info);
-    OMX_DEBUG("{}: signal {} for thread {}", p->pid.value, signal, frame.tid.value);
     // Ordinary signals of one kind merge while pending, as they do at home, and all those of one timer; what waits
     // already keeps its siginfo.
     auto waiting = std::ranges::find_if(p->signals, [&](auto& s) {
@@ -203,7 +199,6 @@ void SignalDelivery::update_freeze(Process& p) {
     if (p.frozen == (p.is_stopped || p.is_suspended)) return;
     p.frozen = !p.frozen;
     if (p.frozen) delegations_.release(p);
-    OMX_DEBUG("{}: {}", p.pid.value, p.frozen ? "frozen" : "thawed");
     for (pid_t tid : p.threads) {
         auto t = guests_.thread(HomeTid(tid));
         if (p.frozen && p.arrival) continue;                       // it stands still, and goes no further than that
@@ -263,7 +258,6 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     if (from_home) {
         tracee::set_signal_info(t.tid, info);
         note_overrun(p, info);
-        OMX_DEBUG("{}: gets signal {}", t.tid.value, signal);
     }
     if (island_holds_back(t, signal, info, regs)) return resume_after_fault(t, signal, regs);
     p.knows = guests_.moments().now();
@@ -330,8 +324,7 @@ bool begin_again_what_never_began(GuestThread& t, user_regs_struct& regs, const 
 // a call; and if home's mask is not what rt_sigreturn sets, because it was told or because the handler changed it for
 // its own use, home's is set first, as by the call that it natively is: what was pending there comes before the answer.
 void SignalDelivery::on_handler_entered(Thread& t, int signal) {
-    if (ptrace(PTRACE_GETSIGMASK, t.tid.value, sizeof t.mask, &t.mask) == 0)
-        OMX_DEBUG("{}: in a handler with mask {:#x}", t.tid.value, t.mask);
+    tracee::signal_mask(t.tid, t.mask);
     user_regs_struct regs;
     if (auto vectors = setup_.cpu.signal_vectors(); vectors && tracee::registers(t.tid, regs)) {
         t.process->memory.through(t.tid);
@@ -552,7 +545,6 @@ static void become_sigsuspend(GuestThread& t) {
     regs.rip -= 2;
     regs.rdi = t.mask_address.value;
     regs.rsi = sizeof(uint64_t);
-    OMX_DEBUG("{}: goes on as rt_sigsuspend", t.tid.value);
     tracee::set_registers(t.tid, regs);
 }
 

@@ -1,7 +1,5 @@
 #include "remote/forwarding/syscalls/libuv.h"
-#include "loader/dump/capture.h"
 #include "loader/os/elf_reader.h"
-#include "loader/procfs/proc_files.h"
 #include "loader/tracing/asleep.h"
 #include <algorithm>
 #include <sched.h>

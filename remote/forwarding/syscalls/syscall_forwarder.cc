@@ -9,7 +9,6 @@
 
 #include "protocol/metadata/names.h"
 #include "protocol/syscalls/judges.h"
-#include "protocol/syscalls/marshal_sizes.h"
 #include "protocol/syscalls/remote_memory.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
@@ -101,7 +100,6 @@ void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
 
 void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto placement = place_of(nr, args);
-    OMX_DEBUG("{}: {} {}", t.tid.value, call_name(nr), name(placement.place));
     const bool finds_nothing = busy_polls_.finds_nothing(t, nr, args);
     if (nr == SYS_rt_sigsuspend && t.masked_call && GuestAddr(args[0]) == t.mask_address) {  // ours: become_sigsuspend
         t.process->listener->proceed(notification);
@@ -315,7 +313,6 @@ void SyscallForwarder::after_call(Thread& t, const GuestCall& call, int64_t resu
 
 // Its thread waits at a call that only home can make: in a notification, or (0) in a TRACE stop.
 void SyscallForwarder::go_home_for(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args, std::string_view why) {
-    OMX_DEBUG("{}: goes home for {}", t.tid.value, call_name(nr));
     source_.bring_home(*t.process, fmt::format("{}: {}", describe(nr, args), why), std::string(call_name(nr)));
     if (!t.process->homing || t.process->killed) return;       // it ends here
     if (notification) t.process->listener->answer(notification, -abi::kErestartNoIntr);

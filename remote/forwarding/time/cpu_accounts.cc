@@ -5,7 +5,6 @@
 #include <algorithm>
 
 #include "protocol/base/time_units.h"
-#include "remote/base/debug.h"
 #include "remote/forwarding/time/timekeeper.h"
 
 namespace omx {

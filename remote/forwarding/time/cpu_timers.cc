@@ -11,7 +11,6 @@
 
 #include "protocol/base/masks.h"
 #include "protocol/base/time_units.h"
-#include "remote/base/debug.h"
 #include "remote/forwarding/time/timekeeper.h"
 
 namespace omx {
@@ -99,7 +98,6 @@ void Timekeeper::keep_cpu_timer(Thread& t, const CallArgs& args) {
     timer.notify.sigev_value.sival_int = id;
     if (args[1] && !read_object(p.memory, args[1], timer.notify)) return;
     if (timer.notify.sigev_notify & SIGEV_THREAD_ID) timer.thread = guests_.meant_by(p, timer.notify._sigev_un._tid);
-    OMX_DEBUG("{}: has CPU timer {}", p.pid.value, id);
     p.cpu_timers.insert_or_assign(id, timer);
 }
 
@@ -218,7 +216,6 @@ std::optional<uint64_t> Timekeeper::look_at(Process& p, int32_t id, CpuTimer& ti
         timer.overrun = static_cast<int>(std::min<uint64_t>(missed, kMaxOverrun));
         if (timer.notify.sigev_notify != SIGEV_NONE)
             link_.send(FrameType::raise, 0, SignalFrame{p.pid, timer.thread, timer_signal(id, timer)});
-        OMX_DEBUG("{}: CPU timer {} has run out", p.pid.value, id);
         if (timer.interval_ns) *timer.expires_ns += (missed + 1) * timer.interval_ns;
         else timer.expires_ns.reset();
         if (!timer.expires_ns) return std::nullopt;

@@ -6,7 +6,7 @@
 #include <csignal>
 
 #include "protocol/base/kernel_abi.h"
-#include "remote/base/debug.h"
+#include "protocol/recorder/precondition.h"
 
 namespace omx {
 
@@ -17,10 +17,8 @@ static void inject_again(GuestThread&);
 void GuestInjector::resume(Thread& t, Resume how) {
     if (t.process->homing) return hooks_.rest(t, how);
     if (t.process->frozen && !hooks_.has_to_clone(t)) { t.held = how; return; }
-    bool done = tracee::request(how.request, t.tid, 0, how.signal);
+    tracee::request(how.request, t.tid, 0, how.signal);
     if (how.signal) t.restart_is_ours = false;             // its handler ends that call, or begins it anew
-    OMX_DEBUG("{}: resumed by {} with signal {}: {}", t.tid.value, how.request, how.signal,
-              done ? "" : strerror(errno));
 }
 
 void GuestInjector::skip_held_call(Thread& t, int64_t result) {
@@ -60,6 +58,7 @@ bool GuestInjector::begin_injecting(Thread& t) {
 }
 
 void inject(GuestThread& t, uint64_t nr, const CallArgs& args, Then then) {
+    if (!OMX_EXPECT(t.injected, t.tid.value)) return;
     auto regs = t.injected->regs;
     point_at_call(regs, regs.rip - abi::kSyscallBytes, nr, args);
     t.injected->then = std::move(then);
@@ -69,6 +68,7 @@ void inject(GuestThread& t, uint64_t nr, const CallArgs& args, Then then) {
 
 // As if its own call had returned this.
 void GuestInjector::end_injecting(Thread& t, uint64_t rax) {
+    if (!OMX_EXPECT(t.injected, t.tid.value)) return;
     auto regs = t.injected->regs;
     end_call(regs, static_cast<int64_t>(rax));
     tracee::set_registers(t.tid, regs);

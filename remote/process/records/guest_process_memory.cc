@@ -1,5 +1,4 @@
 #include "remote/process/records/guest_process_memory.h"
-#include "loader/dump/capture.h"
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/kernel_abi.h"
 #include <algorithm>

@@ -5,7 +5,6 @@
 
 #include <bit>
 
-#include "loader/image/thread_state.h"
 #include "loader/vdso/rest_call.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal.h"

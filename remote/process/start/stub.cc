@@ -7,8 +7,6 @@
 #include <array>
 #include <fcntl.h>
 #include <linux/capability.h>
-#include <sched.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 
 namespace omx {

@@ -5,7 +5,6 @@
 
 #include <utility>
 
-#include "loader/image/cpu_timers.h"
 #include "protocol/base/time_units.h"
 #include "remote/base/cpu_time.h"
 

@@ -11,7 +11,6 @@
 #include "loader/os/cpu_usage.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/base/words.h"
-#include "supervisor/base/os/output.h"
 
 namespace omx {
 namespace {

@@ -15,7 +15,7 @@ struct Steering {
     bool denies_paths = false, denies_network = false, denies_exec = false;
     std::array<char, 16> name{};  // As it was executed, since a program may rename itself. Empty: not read yet.
     OMX_FIELDS(locked, bound, expected_bytes, confinement, denies_paths, denies_network, denies_exec, name)
-    // Remote memory does not suit it until then. Supervisors of version 30 lack this field, so it has its own question.
+    // Remote memory does not suit it until then. It is not encoded, and has its own question.
     double with_sharers_until = 0;
     static constexpr std::string_view kAskAboutSharers = "sharers?";
     // Its programs see the cluster's CPUs. These are not encoded either, and pass only within a job.

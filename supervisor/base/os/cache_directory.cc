@@ -5,7 +5,7 @@
 #include <filesystem>
 
 #include "loader/os/local_files.h"
-#include "supervisor/base/os/output.h"
+#include "protocol/base/descriptor_io.h"
 
 namespace omx {
 

@@ -1,5 +1,4 @@
 #include "supervisor/base/os/home_clocks.h"
-#include <algorithm>
 #include <time.h>
 
 #include "protocol/base/clocks.h"

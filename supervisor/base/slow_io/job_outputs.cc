@@ -14,7 +14,6 @@
 
 #include "protocol/base/text.h"
 #include "supervisor/base/counters/stats_file.h"
-#include "supervisor/base/os/output.h"
 #include "supervisor/base/slow_io/file_threads.h"
 #include "supervisor/base/slow_io/packed_output.h"
 

@@ -7,7 +7,7 @@
 
 #include "loader/os/local_files.h"
 #include "protocol/base/file_systems.h"
-#include "protocol/metadata/messages.h"
+#include "protocol/base/time_units.h"
 #include "supervisor/base/slow_io/file_threads.h"
 #include "supervisor/saving/file/file_digests.h"
 

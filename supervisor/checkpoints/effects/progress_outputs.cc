@@ -9,7 +9,6 @@
 #include "loader/os/task_stat.h"
 #include "protocol/base/detached_thread.h"
 #include "protocol/base/text.h"
-#include "supervisor/base/os/output.h"
 #include "supervisor/base/slow_io/caller_stderr.h"
 #include "supervisor/base/slow_io/packed_output.h"
 

@@ -15,7 +15,6 @@
 #include "protocol/base/present.h"
 #include "protocol/syscalls/heap_arena.h"
 #include "protocol/syscalls/transfer_piece.h"
-#include "supervisor/files/delegation/late_writes.h"
 #include "supervisor/process/open_files/container_procfs.h"
 #include "supervisor/process/records/process_table.h"
 

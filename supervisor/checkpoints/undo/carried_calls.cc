@@ -5,7 +5,6 @@
 
 #include <algorithm>
 
-#include "loader/image/thread_state.h"
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/checkpoints/effects/call_classes.h"
 

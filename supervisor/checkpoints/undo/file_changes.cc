@@ -13,7 +13,6 @@
 #include "protocol/base/pidfd.h"
 #include "supervisor/base/os/file_lease.h"
 #include "supervisor/base/slow_io/file_threads.h"
-#include "supervisor/process/open_files/kept_files.h"
 #include "supervisor/process/open_files/shared_files.h"
 
 namespace omx {

@@ -8,10 +8,8 @@
 #include <algorithm>
 
 #include "loader/dump/original_files.h"
-#include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
-#include "supervisor/process/open_files/kept_files.h"
 #include "supervisor/process/parasite/slot.h"
 
 namespace omx {

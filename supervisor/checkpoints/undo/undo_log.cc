@@ -17,8 +17,6 @@
 #include "supervisor/base/os/spare_descriptors.h"
 #include "supervisor/base/slow_io/parcel.h"
 #include "supervisor/process/open_files/container_procfs.h"
-#include "supervisor/process/open_files/direct.h"
-#include "supervisor/process/open_files/kept_files.h"
 
 namespace omx {
 namespace {

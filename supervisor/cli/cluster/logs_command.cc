@@ -3,7 +3,6 @@
 #include "protocol/cluster/system_service.h"
 #include "remote/daemon/admin/log_file.h"
 #include "remote/daemon/admin/log_follower.h"
-#include "supervisor/base/os/output.h"
 #include "supervisor/cli/cluster/member_commands.h"
 
 namespace omx {

@@ -1,7 +1,6 @@
 #include "supervisor/cli/cluster/member_commands.h"
 
 #include "protocol/base/stderr.h"
-#include "supervisor/base/options/run_options.h"
 
 namespace omx {
 

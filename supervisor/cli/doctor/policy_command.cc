@@ -1,7 +1,5 @@
 #include "supervisor/cli/doctor/policy_command.h"
 
-#include <fmt/ranges.h>
-
 #include <algorithm>
 #include <filesystem>
 #include <fstream>

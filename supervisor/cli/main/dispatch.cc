@@ -13,7 +13,6 @@
 #include "supervisor/job/loop/supervise.h"
 #include "supervisor/cli/run/library_requests.h"
 #include <cstdio>
-#include <fmt/core.h>
 
 namespace omx {
 

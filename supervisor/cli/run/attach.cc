@@ -7,7 +7,6 @@
 #include <algorithm>
 #include <atomic>
 #include <csignal>
-#include <filesystem>
 
 #include "loader/dump/common_files.h"
 #include "loader/os/mount_kinds.h"

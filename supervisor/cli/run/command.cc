@@ -7,7 +7,6 @@
 #include <cstring>
 
 #include "loader/tracing/bare_call.h"
-#include "supervisor/cli/run/run.h"
 #include "protocol/base/words.h"
 
 namespace omx {

@@ -11,7 +11,6 @@
 #include "supervisor/cli/jobs/job_processes.h"
 #include "supervisor/job/loop/supervise.h"
 #include "supervisor/links/control/asking.h"
-#include "supervisor/links/control/control_socket.h"
 #include "supervisor/links/control/handover_lock.h"
 #include "supervisor/process/tracing/seizing.h"
 #include "supervisor/saving/dump/save_obstacles.h"

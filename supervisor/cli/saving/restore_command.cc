@@ -21,7 +21,6 @@
 #include "supervisor/cli/saving/save_info.h"
 #include "supervisor/job/history/save_owner.h"
 #include "supervisor/links/control/asking.h"
-#include "supervisor/links/control/control_socket.h"
 #include "supervisor/process/tracing/borrowed_thread.h"
 #include "supervisor/saving/file/save_claim.h"
 #include "supervisor/saving/restore/job_init.h"

@@ -1,12 +1,10 @@
 #include <fcntl.h>
-#include <fmt/ranges.h>
 #include <poll.h>
 #include <sys/socket.h>
 
 #include <algorithm>
 #include <thread>
 
-#include "loader/os/cpu_usage.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/descriptor_io.h"
@@ -14,7 +12,6 @@
 #include "protocol/base/masks.h"
 #include "protocol/base/stderr.h"
 #include "protocol/base/words.h"
-#include "protocol/security/hex.h"
 #include "supervisor/base/os/self_spawn.h"
 #include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/saving/job_cut.h"

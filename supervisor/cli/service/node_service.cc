@@ -1,6 +1,5 @@
 #include "supervisor/cli/service/node_service.h"
 
-#include <algorithm>
 #include <csignal>
 #include <fstream>
 

@@ -5,7 +5,6 @@
 #include "protocol/base/json.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/cli/run/commands.h"
-#include "supervisor/cli/run/run.h"
 #include "supervisor/cli/service/node_trial.h"
 
 namespace omx {

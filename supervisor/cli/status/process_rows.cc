@@ -8,7 +8,6 @@
 #include "protocol/base/text.h"
 #include "supervisor/cli/status/protection_text.h"
 #include "supervisor/links/control/asking.h"
-#include "supervisor/links/control/control_client.h"
 #include "supervisor/links/control/control_socket.h"
 #include "supervisor/links/control/handover_lock.h"
 #include "supervisor/process/records/new_program.h"

@@ -4,7 +4,6 @@
 #include "protocol/base/json.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/cli/run/commands.h"
-#include "supervisor/cli/run/run.h"
 #include "supervisor/cli/status/protection_text.h"
 #include "supervisor/links/control/asking.h"
 

@@ -5,13 +5,11 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <filesystem>
 #include <fstream>
 
 #include "loader/dump/original_files.h"
 #include "loader/os/local_files.h"
-#include "loader/os/task_status.h"
 #include "loader/procfs/descriptor_info.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/metadata/container_paths.h"
@@ -24,12 +22,10 @@
 #include "supervisor/files/containers/plain_access.h"
 #include "supervisor/files/contents/file_server.h"
 #include "supervisor/links/node/node_session.h"
-#include "supervisor/process/open_files/file_writers.h"
 #include "supervisor/process/open_files/container_procfs.h"
 #include "supervisor/process/open_files/kept_files.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
-#include "supervisor/process/tracing/deputy_injector.h"
 
 namespace omx {
 

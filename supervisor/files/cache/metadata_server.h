@@ -80,7 +80,7 @@ private:
     ContainerViews& views_ = known_names_.views();
     uint64_t moves_told_ = 0;
     size_t reads_of_images_ = 0;
-    bool direct_ = may_run_calls_directly();
+    bool direct_ = !has_size_limit(HomePid());
     bool is_observed_ = false;  // A guest has added an inotify watch, and would notice what the cache does with files.
     bool keeps_pins_ = false;
 };

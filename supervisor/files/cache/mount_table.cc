@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <vector>
 
 namespace omx {
 

@@ -4,14 +4,12 @@
 #include <fcntl.h>
 #include <sys/resource.h>
 #include <sys/statvfs.h>
-#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <sys/vfs.h>
 
 #include "loader/os/mount_kinds.h"
 #include "protocol/base/dirents.h"
 #include "supervisor/process/open_files/file_writers.h"
-#include "supervisor/process/open_files/kept_files.h"
 
 namespace omx {
 

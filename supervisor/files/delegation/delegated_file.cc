@@ -6,10 +6,8 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <chrono>
 
 #include "supervisor/process/open_files/file_writers.h"
-#include "supervisor/process/open_files/kept_files.h"
 
 namespace omx {
 
@@ -63,7 +61,6 @@ DelegatedFile::DelegatedFile(UniqueFd copy, const struct stat& file, Wishes wish
     if (geteuid() != 0 && file.st_uid == 0 && is_installed(link_of_descriptor(fd()), file)) return;
     int seals = fcntl(fd(), F_GET_SEALS);
     terms_.writes = (seals < 0 || seals == F_SEAL_SEAL) && has_room();
-    terms_.is_owner = file.st_uid == geteuid() && !terms_.appends;  // The file may be append-only.
 }
 
 bool DelegatedFile::is_unchanged() const {
@@ -102,13 +99,6 @@ int DelegatedFile::apply(const Seek& seek) {
     if (lseek(fd(), seek.distance, SEEK_CUR) < 0) return errno;
     if (terms_.is_read_only) terms_.offset += seek.distance;
     return 0;
-}
-
-int DelegatedFile::apply(const SetAttributes& change) {
-    const auto& values = change.values;
-    if (change.nr == SYS_utimensat) return error_of(syscall(SYS_utimensat, fd(), nullptr, values.data(), 0));
-    return change.nr == SYS_fchmod || change.nr == SYS_fchown ? error_of(syscall(change.nr, fd(), values[0], values[1]))
-                                                              : EINVAL;
 }
 
 // A file server reports its errors at the first close, which is this one.

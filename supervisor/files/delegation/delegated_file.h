@@ -32,7 +32,6 @@ public:
     // These return 0 or an errno.
     int apply(const delegation::Write&);
     int apply(const delegation::Seek&);
-    int apply(const delegation::SetAttributes&);
     int close();
 
 private:

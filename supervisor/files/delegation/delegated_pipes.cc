@@ -8,7 +8,6 @@
 #include "loader/dump/held_files.h"
 #include "loader/os/local_files.h"
 #include "loader/procfs/descriptor_info.h"
-#include "supervisor/process/open_files/kept_files.h"
 
 namespace omx {
 

@@ -27,11 +27,6 @@ namespace {
 
 bool opens(uint32_t nr) { return nr == SYS_openat || nr == SYS_open || nr == SYS_creat || nr == SYS_openat2; }
 
-bool has_size_limit(HomePid pid) {
-    rlimit limit{};
-    return prlimit(pid.value, RLIMIT_FSIZE, nullptr, &limit) < 0 || limit.rlim_cur != RLIM_INFINITY;
-}
-
 // The call that does the same as a message.
 CallHead as_call(int fd, const Write& write) {
     return {.nr = write.offset == kAtFileOffset ? uint32_t{SYS_write} : uint32_t{SYS_pwrite64},
@@ -39,10 +34,6 @@ CallHead as_call(int fd, const Write& write) {
 }
 CallHead as_call(int fd, const Seek& seek) {
     return {.nr = SYS_lseek, .args = {static_cast<uint64_t>(fd), static_cast<uint64_t>(seek.distance), SEEK_CUR}};
-}
-CallHead as_call(int fd, const SetAttributes& change) {
-    return {.nr = change.nr == SYS_utimensat || change.nr == SYS_fchown ? change.nr : uint32_t{SYS_fchmod},
-            .args = {static_cast<uint64_t>(fd)}};
 }
 
 // A device must not get the mount's ioctl, so it is made only where the call may lead to a served file.
@@ -75,7 +66,7 @@ DelegationServer::DelegationServer(const DelegationServerDeps& deps, Hooks hooks
 
 // We act with our own rights, and a trace must show every call.
 bool DelegationServer::may_delegate_to(const DeputyProcess& p) const {
-    return direct_ && !setup_.trace_file && p.state.is_remote() && !p.homecoming && !p.state.is_exiting() &&
+    return may_write_ && !setup_.trace_file && p.state.is_remote() && !p.homecoming && !p.state.is_exiting() &&
            !p.state.has_outdated_guest() && !p.state.is_in_exec() && !p.shares_descriptors && !p.identity_changed;
 }
 
@@ -396,8 +387,6 @@ bool DelegationServer::apply(const DirectBytes& moved) {
     if (entry->exported) entry->exported->count(moved.bytes), written_to_.insert(moved.id);
     return true;
 }
-
-bool DelegationServer::apply(const SetAttributes& change) { return change_file(change, sizeof change); }
 
 bool DelegationServer::apply(const StreamWrite& write) {
     auto* entry = find(write.id);

@@ -80,7 +80,7 @@ private:
     bool apply(const delegation::Write&);
     bool apply(const delegation::StreamWrite&);
     bool apply(const delegation::Seek&);
-    bool apply(const delegation::SetAttributes&);
+    bool apply(const delegation::SetAttributes&) { return false; }
     bool apply(const delegation::Fetch&);
     bool apply(const delegation::WaitNotice&);
     bool apply(const delegation::Renewal& renewal) { return send(renewal), true; }
@@ -102,7 +102,7 @@ private:
     bool has_granted_direct_writes_ = false;
     std::chrono::steady_clock::time_point lease_renewed_;
     Bytes data_, body_;
-    bool direct_ = may_run_calls_directly();
+    bool may_write_ = !has_size_limit(HomePid());
 };
 
 }  // namespace omx

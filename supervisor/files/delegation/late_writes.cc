@@ -6,7 +6,6 @@
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
-#include "supervisor/process/tracing/deputy_injector.h"
 
 namespace omx {
 

@@ -2,9 +2,7 @@
 
 #include <fcntl.h>
 
-#include "loader/dump/original_files.h"
 #include "protocol/delegation/mapping_messages.h"
-#include "supervisor/base/options/job_setup.h"
 #include "supervisor/files/cache/snapshots.h"
 #include "supervisor/files/contents/file_server.h"
 #include "supervisor/process/open_files/kept_files.h"

@@ -3,8 +3,6 @@
 #include <fcntl.h>
 #include <sys/stat.h>
 
-#include "protocol/security/hex.h"
-
 namespace omx {
 
 using namespace pieces;

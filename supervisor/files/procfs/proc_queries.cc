@@ -1,6 +1,5 @@
 #include "supervisor/files/procfs/proc_queries.h"
 
-#include "loader/os/cpu_usage.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
 #include "protocol/base/time_units.h"

@@ -7,7 +7,6 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
-#include <atomic>
 #include <csignal>
 
 #include "loader/image/thread_state.h"

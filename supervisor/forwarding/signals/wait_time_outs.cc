@@ -1,7 +1,6 @@
 // A wait keeps the end of its relative time-out through migrations. Away, the deputy's call is shortened. At home, the
 // thread finishes the wait in a frame (wait_frame.h). Sleeps and futexes are the node's own calls: see
 // ThreadState::sleep_ns.
-#include "loader/image/thread_state.h"
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/forwarding/signals/signal_router.h"

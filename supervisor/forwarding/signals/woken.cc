@@ -7,7 +7,6 @@
 
 #include <algorithm>
 
-#include "loader/image/thread_state.h"
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/process/records/rest_frame.h"

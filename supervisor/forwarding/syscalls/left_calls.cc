@@ -5,7 +5,6 @@
 
 #include <algorithm>
 
-#include "loader/image/thread_state.h"
 #include "loader/os/mount_kinds.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"

@@ -19,7 +19,6 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
-#include "supervisor/process/records/process_table.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"
 

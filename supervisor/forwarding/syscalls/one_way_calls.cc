@@ -11,7 +11,6 @@
 #include "protocol/syscalls/heap_arena.h"
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/files/cache/metadata_server.h"
-#include "supervisor/files/mappings/deputy_mappings.h"
 #include "supervisor/process/tracing/deputy_injector.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/checkpoints/guard/call_guard.h"

@@ -3,7 +3,6 @@
 
 #include <fcntl.h>
 #include <linux/futex.h>
-#include <sys/resource.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
@@ -11,21 +10,17 @@
 #include <csignal>
 #include <ctime>
 
-#include "loader/os/task_status.h"
 #include "protocol/base/kernel_abi.h"
-#include "protocol/base/masks.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/trace.h"
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/base/options/job_setup.h"
-#include "supervisor/base/os/output.h"
 #include "supervisor/checkpoints/guard/call_guard.h"
 #include "supervisor/files/cache/metadata_server.h"
 #include "supervisor/files/delegation/delegation_server.h"
 #include "supervisor/files/delegation/late_writes.h"
 #include "supervisor/files/mappings/deputy_mappings.h"
-#include "supervisor/files/procfs/home_procfs.h"
 #include "supervisor/forwarding/signals/signal_router.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"
 #include "supervisor/forwarding/syscalls/one_way_failures.h"
@@ -33,7 +28,7 @@
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/links/node/scheduling_sync.h"
 #include "supervisor/process/blocked_calls/guarded_rest.h"
-#include "loader/os/local_files.h"
+#include "supervisor/process/open_files/direct.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
 

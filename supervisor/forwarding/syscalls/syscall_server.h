@@ -5,7 +5,6 @@
 #include <span>
 #include <vector>
 
-#include "supervisor/process/open_files/direct.h"
 #include "supervisor/process/records/deputies.h"
 #include "supervisor/process/state/call_verdict.h"
 

@@ -7,7 +7,6 @@
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/slow_io/parcel.h"
-#include "supervisor/job/balancing/balancer_client.h"
 #include "supervisor/job/balancing/evictions.h"
 #include "supervisor/job/balancing/group_role.h"
 #include "supervisor/job/balancing/move_orders.h"

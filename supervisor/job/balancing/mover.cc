@@ -4,7 +4,7 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 
-#include "supervisor/base/os/output.h"
+#include "protocol/base/descriptor_io.h"
 #include "supervisor/base/os/self_spawn.h"
 #include "supervisor/links/node/node_trust.h"
 

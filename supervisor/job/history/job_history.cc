@@ -8,9 +8,9 @@
 #include <csignal>
 
 #include "loader/os/local_files.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/waiting.h"
 #include "protocol/transport/link.h"
-#include "supervisor/base/os/output.h"
 #include "supervisor/links/control/control_socket.h"
 
 namespace omx {

@@ -5,18 +5,14 @@
 #include "supervisor/base/slow_io/packed_output.h"
 #include "supervisor/base/slow_io/file_threads.h"
 
-#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
-
-#include <algorithm>
 
 #include "loader/os/scheduling.h"
 #include "protocol/recorder/flight_log.h"
 #include "supervisor/base/slow_io/caller_stderr.h"
 #include "supervisor/base/options/reasons.h"
-#include "supervisor/base/slow_io/job_outputs.h"
 #include "supervisor/base/slow_io/served_settings.h"
 #include "supervisor/links/node/greeting.h"
 

@@ -6,7 +6,6 @@
 #include <sched.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
-#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -16,7 +15,6 @@
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/unique_mapping.h"
-#include "protocol/security/hex.h"
 #include "protocol/transport/tunnel_address.h"
 #include "remote/base/debug.h"
 #include "remote/daemon/main/node.h"

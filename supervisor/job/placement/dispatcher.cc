@@ -5,7 +5,6 @@
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 #include "loader/pages/family.h"
-#include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/slow_io/parcel.h"
 #include "supervisor/job/balancing/group_role.h"
 #include "supervisor/job/balancing/program_usage.h"

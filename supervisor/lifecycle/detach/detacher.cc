@@ -5,14 +5,11 @@
 #include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/syscall.h>
-#include <sys/wait.h>
 
 #include <algorithm>
 #include <csignal>
 
-#include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
-#include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/base/options/reasons.h"
 #include "supervisor/files/procfs/home_procfs.h"

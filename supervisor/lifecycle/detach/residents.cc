@@ -7,7 +7,6 @@
 #include "supervisor/links/control/asking.h"
 #include "supervisor/links/control/control_socket.h"
 #include "supervisor/process/records/new_program.h"
-#include "supervisor/process/tracing/seizing.h"
 #include "supervisor/base/counters/job_tally.h"
 #include "protocol/base/pidfd.h"
 

@@ -26,6 +26,7 @@
 #include "supervisor/links/node/old_copies.h"
 #include "supervisor/migration/to_checkpoint/first_checkpoints.h"
 #include "supervisor/migration/to_node/deferred_work.h"
+#include "supervisor/process/open_files/direct.h"
 #include "supervisor/process/parasite/full_table.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"

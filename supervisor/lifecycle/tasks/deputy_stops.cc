@@ -2,16 +2,12 @@
 #include "supervisor/lifecycle/tasks/deputy_stops.h"
 
 #include <sys/ptrace.h>
-#include <sys/signalfd.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
-
-#include <span>
 
 #include "protocol/base/kernel_abi.h"
 #include "protocol/syscalls/judges.h"
 #include "supervisor/base/options/reasons.h"
-#include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/lifecycle/tasks/termination.h"
 #include "supervisor/lifecycle/detach/detacher.h"
 #include "supervisor/lifecycle/detach/handovers.h"

@@ -3,16 +3,12 @@
 
 #include <fcntl.h>
 #include <linux/sched.h>
-#include <sys/mman.h>
 #include <sys/resource.h>
-#include <sys/wait.h>
 
 #include <algorithm>
 #include <atomic>
 #include <csignal>
 
-#include "loader/os/task_status.h"
-#include "loader/procfs/proc_files.h"
 #include "protocol/syscalls/judges.h"
 #include "supervisor/base/options/reasons.h"
 #include "supervisor/forwarding/signals/home_threads.h"

@@ -2,9 +2,7 @@
 
 #include <sys/syscall.h>
 
-#include "loader/image/image_check.h"
 #include "loader/os/local_files.h"
-#include "loader/os/mount_kinds.h"
 #include "loader/tracing/tracee.h"
 #include "loader/vdso/rest_call.h"
 #include "supervisor/base/slow_io/tracee_memory.h"

@@ -11,7 +11,6 @@
 #include <algorithm>
 
 #include "loader/os/task_status.h"
-#include "protocol/syscalls/marshal_sizes.h"
 #include "supervisor/forwarding/signals/signal_router.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"
 #include "supervisor/lifecycle/tasks/lifecycle.h"

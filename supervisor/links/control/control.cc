@@ -1,7 +1,5 @@
 #include "supervisor/links/control/control.h"
 
-#include <unistd.h>
-
 #include <algorithm>
 
 #include "supervisor/links/control/control_socket.h"

@@ -5,7 +5,6 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/monotonic.h"
-#include "protocol/security/hex.h"
 #include "supervisor/links/control/control_socket.h"
 
 namespace omx {

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <charconv>
 #include <random>
-#include <set>
 #include <sstream>
 
 #include "loader/os/cpu_usage.h"

@@ -8,7 +8,6 @@
 #include "protocol/base/descriptor_io.h"
 #include "protocol/transport/descriptor_message.h"
 #include "supervisor/base/options/reasons.h"
-#include "supervisor/links/control/control.h"
 #include "supervisor/links/control/control_client.h"
 #include "supervisor/links/control/control_socket.h"
 #include "supervisor/links/node/node_trust.h"

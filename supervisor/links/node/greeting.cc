@@ -1,7 +1,6 @@
 #include "supervisor/links/node/greeting.h"
 #include "loader/os/cpu.h"
 #include "loader/os/cpu_usage.h"
-#include "loader/procfs/warm_up.h"
 #include "protocol/base/descriptor_io.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/os/home_clocks.h"
@@ -18,7 +17,6 @@
 namespace omx {
 
 namespace {
-constexpr int kHeapAhead = 128 << 10;        // what a job of one command takes
 }
 
 Result<UniqueFd> connect_to_node(const std::string& text, int timeout_ms) {
@@ -70,7 +68,6 @@ Result<Hello> hello_of_node(const Frame& first, const std::string& address) {
 
 Result<Hello> greet(Link& link, const std::string& node, const Hello& ours) {
     link.send(FrameType::hello, 0, ours);
-    warm_up(kHeapAhead);
     auto frame = link.receive_wait(kHelloMs);
     if (!frame) return fail(fmt::format("node {} did not answer: {}", place_of_address(node), frame.error().what));
     auto hello = hello_of_node(*frame, node);

@@ -8,7 +8,6 @@
 #include "protocol/base/text.h"
 #include "protocol/syscalls/trace.h"
 #include "supervisor/base/counters/stats.h"
-#include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/os/output.h"
 #include "supervisor/base/slow_io/job_outputs.h"
 #include "supervisor/base/slow_io/packed_output.h"

@@ -9,7 +9,6 @@
 #include "protocol/transport/listener_owner.h"
 #include "supervisor/base/slow_io/served_settings.h"
 #include "supervisor/links/node/greeting.h"
-#include "supervisor/links/node/node_trust.h"
 
 namespace omx {
 

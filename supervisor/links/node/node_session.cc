@@ -6,7 +6,6 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-#include "protocol/base/kernel_abi.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/os/home_clocks.h"
 #include "supervisor/links/node/job_report.h"

@@ -5,7 +5,6 @@
 
 #include "loader/dump/capture.h"
 #include "loader/image/region_calls.h"
-#include "loader/image/thread_state.h"
 #include "loader/os/scheduling.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/present.h"

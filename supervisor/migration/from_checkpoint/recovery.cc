@@ -10,7 +10,6 @@
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
 #include "protocol/cluster/daemon_socket.h"
-#include "protocol/syscalls/marshal_sizes.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/slow_io/parcel.h"
 #include "supervisor/checkpoints/effects/progress_outputs.h"

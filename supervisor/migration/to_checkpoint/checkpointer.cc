@@ -6,7 +6,6 @@
 #include "loader/pages/family.h"
 #include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
-#include "supervisor/base/options/job_setup.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"
 #include "supervisor/links/control/control.h"

@@ -3,9 +3,6 @@
 // has written by then is written there, where its parent will find it: posix_spawn's children tell so what went wrong.
 #include <sys/syscall.h>
 
-#include <algorithm>
-
-#include "loader/image/image_check.h"
 #include "loader/tracing/tracee.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/links/node/old_copies.h"

@@ -23,7 +23,6 @@
 #include "loader/procfs/proc_files.h"
 #include "loader/restore/restore.h"
 #include "loader/vdso/node_vdso.h"
-#include "supervisor/base/os/home_clocks.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/options/reasons.h"
 #include "supervisor/base/os/silent_read.h"

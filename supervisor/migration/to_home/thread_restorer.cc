@@ -28,7 +28,6 @@
 #include "supervisor/files/mappings/file_recalls.h"
 #include "supervisor/process/tracing/deputy_injector.h"
 #include "supervisor/process/records/process_table.h"
-#include "supervisor/checkpoints/effects/call_classes.h"
 #include "supervisor/forwarding/signals/home_threads.h"
 #include "supervisor/forwarding/signals/signal_router.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"

@@ -10,7 +10,6 @@
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/options/reasons.h"
 #include "supervisor/files/contents/file_server.h"
-#include "supervisor/links/control/handover_lock.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/links/node/old_copies.h"
 #include "supervisor/migration/to_node/outgoing_migration.h"

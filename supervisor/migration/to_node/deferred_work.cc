@@ -6,13 +6,11 @@
 #include <sys/syscall.h>
 
 #include "protocol/base/kernel_abi.h"
-#include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
 #include "supervisor/forwarding/signals/signal_router.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"
 #include "supervisor/links/node/node_session.h"
-#include "supervisor/migration/to_home/incoming_migration.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/tracing/deputy_injector.h"

@@ -38,6 +38,7 @@
 #include "supervisor/process/blocked_calls/interrupted_calls.h"
 #include "supervisor/links/control/migration_requests.h"
 #include "supervisor/files/contents/file_server.h"
+#include "supervisor/process/open_files/direct.h"
 #include "supervisor/process/open_files/kept_files.h"
 #include "supervisor/lifecycle/tasks/deputy_stops.h"
 #include "supervisor/lifecycle/detach/detacher.h"

@@ -6,7 +6,6 @@
 #include "loader/os/task_status.h"
 #include "loader/tracing/asleep.h"
 #include "protocol/syscalls/judges.h"
-#include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/process/blocked_calls/socket_waits.h"
 

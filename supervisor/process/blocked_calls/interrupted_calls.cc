@@ -5,10 +5,8 @@
 
 #include <algorithm>
 #include <ctime>
-#include <span>
 
 #include "loader/tracing/resumed_call.h"
-#include "loader/image/thread_state.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
 #include "protocol/base/kernel_abi.h"

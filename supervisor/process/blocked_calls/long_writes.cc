@@ -9,7 +9,6 @@
 #include <algorithm>
 
 #include "loader/image/image_check.h"
-#include "loader/image/thread_state.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/procfs/descriptor_info.h"
 #include "supervisor/process/blocked_calls/divisible_calls.h"

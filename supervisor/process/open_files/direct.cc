@@ -37,9 +37,9 @@ std::string rights_of(HomePid pid) {
 
 }  // namespace
 
-bool may_run_calls_directly() {
-    rlimit file_size{};
-    return getrlimit(RLIMIT_FSIZE, &file_size) == 0 && file_size.rlim_cur == RLIM_INFINITY;
+bool has_size_limit(HomePid pid) {
+    rlimit limit{};
+    return prlimit(pid.value, RLIMIT_FSIZE, nullptr, &limit) < 0 || limit.rlim_cur != RLIM_INFINITY;
 }
 
 bool has_our_rights(HomePid pid) {

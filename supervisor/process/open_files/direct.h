@@ -4,8 +4,8 @@
 
 namespace omx {
 
-// False if a file size limit is set: SIGXFSZ would go to the supervisor.
-bool may_run_calls_directly();
+// Under a limit on the size of files, SIGXFSZ would go to the supervisor. The pid 0 means this process.
+bool has_size_limit(HomePid);
 
 // Whether the kernel would make no difference between a process of home and us when one of us makes a call on a
 // descriptor that both have (F22). What a process does natively nobody sees, so it is asked for before each journey.

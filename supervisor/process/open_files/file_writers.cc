@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include "loader/dump/original_files.h"
-#include "supervisor/process/open_files/kept_files.h"
 
 namespace omx {
 namespace {

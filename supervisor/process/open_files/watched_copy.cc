@@ -6,7 +6,6 @@
 
 #include "loader/dump/original_files.h"
 #include "supervisor/process/open_files/file_writers.h"
-#include "supervisor/process/open_files/kept_files.h"
 
 namespace omx {
 

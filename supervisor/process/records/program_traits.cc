@@ -7,7 +7,6 @@
 #include <algorithm>
 #include <filesystem>
 
-#include "loader/os/cpu_usage.h"
 #include "loader/os/elf_reader.h"
 #include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"

@@ -9,7 +9,6 @@
 #include <algorithm>
 
 #include "loader/blobs.h"
-#include "loader/image/thread_state.h"
 #include "loader/os/local_files.h"
 #include "loader/tracing/tracee.h"
 #include "loader/vdso/rest_call.h"

@@ -6,7 +6,6 @@
 #include <array>
 #include <map>
 
-#include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"
 
 namespace omx {

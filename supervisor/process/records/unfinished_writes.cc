@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "loader/image/thread_state.h"
 #include "loader/tracing/asleep.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/kernel_abi.h"

@@ -1,5 +1,4 @@
 #include "supervisor/process/state/permission.h"
-#include "supervisor/base/options/reasons.h"
 
 #include <utility>
 

@@ -2,9 +2,6 @@
 // them (docs/internals/tripwires.md).
 #include <cstring>
 
-#include "loader/image/thread_state.h"
-#include "loader/tracing/tracee.h"
-#include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/process/records/deputies.h"
 

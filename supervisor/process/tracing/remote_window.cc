@@ -3,7 +3,6 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
-#include "remote/process/records/guest_process_memory.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 
 namespace omx::remote_window {

@@ -4,8 +4,6 @@
 
 #include <algorithm>
 
-#include "supervisor/process/blocked_calls/interrupted_calls.h"
-
 namespace omx {
 
 void AnnouncedCalls::add(HomeTid tid, uint64_t stack) {

@@ -9,7 +9,6 @@
 
 #include "loader/dump/handler_frames.h"
 #include "loader/image/image_check.h"
-#include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/masks.h"
 #include "supervisor/process/records/process_table.h"

@@ -8,7 +8,7 @@
 #include "loader/os/cpu_usage.h"
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
-#include "supervisor/base/os/output.h"
+#include "protocol/base/descriptor_io.h"
 #include "supervisor/process/tracing/borrowed_thread.h"
 #include "supervisor/process/tracing/deputy_injector.h"
 

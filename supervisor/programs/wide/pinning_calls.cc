@@ -1,6 +1,5 @@
 #include "supervisor/programs/wide/pinning_calls.h"
 
-#include <fmt/format.h>
 #include <sys/mman.h>
 
 #include <algorithm>

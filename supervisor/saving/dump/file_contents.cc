@@ -1,7 +1,6 @@
 #include "supervisor/saving/dump/file_contents.h"
 
 #include <fcntl.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -9,7 +8,6 @@
 #include <set>
 
 #include "loader/dump/guest_capture.h"
-#include "loader/dump/mapped_files.h"
 #include "loader/image/image_check.h"
 #include "loader/os/access_time.h"
 #include "protocol/base/stderr.h"

@@ -7,7 +7,6 @@
 #include "protocol/base/child_process.h"
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/pidfd.h"
-#include "protocol/security/hex.h"
 #include "supervisor/saving/dump/process_census.h"
 
 namespace omx {

@@ -11,7 +11,6 @@
 
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/handler_frames.h"
-#include "loader/dump/mapped_files.h"
 #include "loader/image/image_check.h"
 #include "loader/os/vdso_symbols.h"
 #include "loader/procfs/smaps.h"

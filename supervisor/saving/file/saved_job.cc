@@ -13,7 +13,6 @@
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/machine_directory.h"
-#include "protocol/security/hex.h"
 #include "supervisor/base/options/version.h"
 
 namespace omx {

@@ -8,7 +8,6 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/security/hex.h"
-#include "supervisor/base/options/job_setup.h"
 #include "supervisor/checkpoints/pages/secrecy.h"
 #include "supervisor/links/control/control.h"
 #include "supervisor/links/group/supervisor_group.h"

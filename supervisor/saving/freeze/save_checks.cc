@@ -4,7 +4,6 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/descriptor_io.h"
-#include "protocol/security/hex.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/os/self_spawn.h"
 #include "supervisor/files/procfs/proc_queries.h"

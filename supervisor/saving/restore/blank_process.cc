@@ -10,7 +10,6 @@
 #include "loader/tracing/tracee.h"
 #include "protocol/base/masks.h"
 #include "protocol/base/unique_fd.h"
-#include "supervisor/base/os/output.h"
 
 namespace omx {
 namespace {

@@ -17,7 +17,6 @@
 #include "loader/restore/restore.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/child_process.h"
-#include "protocol/security/hex.h"
 #include "supervisor/base/os/terminal.h"
 #include "supervisor/process/open_files/pid_view.h"
 #include "supervisor/saving/dump/job_past.h"
