@@ -3,7 +3,7 @@
 #include "loader/island/island.h"
 #include "loader/vdso/our_vdso.h"
 #include "loader/procfs/proc_files.h"
-#include "loader/procfs/smaps.h"
+#include "loader/procfs/maps.h"
 #include "protocol/syscalls/remote_memory.h"
 #include <algorithm>
 #include <sys/mman.h>

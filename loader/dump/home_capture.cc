@@ -8,7 +8,7 @@
 #include "loader/os/mount_kinds.h"
 #include "loader/vdso/our_vdso.h"
 #include "loader/procfs/proc_files.h"
-#include "loader/procfs/smaps.h"
+#include "loader/procfs/maps.h"
 #include "loader/vdso/vdso_detours.h"
 #include "loader/os/vdso_symbols.h"
 #include "protocol/syscalls/remote_memory.h"

@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "loader/os/task_status.h"
+#include "loader/procfs/maps.h"
 #include "loader/procfs/page_map.h"
-#include "loader/procfs/smaps.h"
 
 namespace omx {
 namespace {

@@ -5,7 +5,6 @@
 #include "loader/image/image_check.h"
 #include "loader/procfs/page_map.h"
 #include "loader/procfs/proc_files.h"
-#include "loader/procfs/smaps.h"
 #include "loader/os/task_status.h"
 #include "loader/os/text_scan.h"
 #include "loader/os/vdso_symbols.h"

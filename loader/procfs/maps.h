@@ -12,6 +12,8 @@
 
 namespace omx {
 
+class ProcDir;
+
 struct FileId {
     uint64_t device, inode;  // as stat says it
     auto operator<=>(const FileId&) const = default;
@@ -45,5 +47,8 @@ Result<std::vector<MapsEntry>> parse_smaps(std::string_view text);
 std::vector<MapsEntry> maps_of(HomeTid);
 // The kernel shows none by the number of a main thread that has ended before the others.
 std::vector<MapsEntry> maps_of(HomePid);
+
+// The mappings of a process with what each is besides: advice, locks, how it was made.
+Result<std::vector<MapsEntry>> read_smaps(const ProcDir&);
 
 }  // namespace omx

@@ -148,23 +148,22 @@ public:
         // From here on no descriptor: the guest's own table is at home.
         plan_.call("closing the plan", SYS_close_range, {0, ~0u});
         plan_.operation({.kind = OMX_LAND, .flags = 0, .number = 0, .args = {places_.landing}}, "going over to the guest");
-        auto plan = plan_.finish(places_.plan_bytes);
-        if (!plan) return plan;
-        plan->files = std::move(all);
-        plan->readers = std::move(readers_);
-        plan->has_island = has_island;
-        plan->clocks = clock_.page;
-        plan->landing = plan->ours.emplace_back(places_.landing, places_.landing + kPage);
-        plan->system_call = places_.landing + kSystemCallAt;
-        plan->scratch = places_.landing + kScratchAt;
-        if (node.clocks >= 0) plan->ours.push_back({places_.clocks, places_.clocks + OMX_CLOCK_BYTES});
-        if (has_island) plan->ours.push_back({OMX_ISLAND_BASE, OMX_ISLAND_BASE + OMX_ISLAND_BYTES});
+        auto plan = OMX_VALUE(plan_.finish(places_.plan_bytes));
+        plan.files = std::move(all);
+        plan.readers = std::move(readers_);
+        plan.has_island = has_island;
+        plan.clocks = clock_.page;
+        plan.landing = plan.ours.emplace_back(places_.landing, places_.landing + kPage);
+        plan.system_call = places_.landing + kSystemCallAt;
+        plan.scratch = places_.landing + kScratchAt;
+        if (node.clocks >= 0) plan.ours.push_back({places_.clocks, places_.clocks + OMX_CLOCK_BYTES});
+        if (has_island) plan.ours.push_back({OMX_ISLAND_BASE, OMX_ISLAND_BASE + OMX_ISLAND_BYTES});
         for (const auto& g : image_.regions)
-            if (g.kind == RegionKind::vdso) plan->ours.push_back({g.start, g.end}), plan->vdsos.ours = plan->ours.back();
+            if (g.kind == RegionKind::vdso) plan.ours.push_back({g.start, g.end}), plan.vdsos.ours = plan.ours.back();
         for (const auto& piece : node_vdso().pieces)
             if (uint64_t at = places_.vdso + node_vdso().bytes - piece.bytes; piece.at == 0)
-                plan->vdsos.machines = {at, at + piece.bytes};
-        plan->runner = {places_.plan, places_.plan + places_.plan_bytes};
+                plan.vdsos.machines = {at, at + piece.bytes};
+        plan.runner = {places_.plan, places_.plan + places_.plan_bytes};
         return plan;
     }
 

@@ -222,9 +222,8 @@ Result<bool> step_out_of_vdsos(std::span<const HomeTid> threads, const Vdsos& vd
     for (auto tid : threads) {
         user_regs_struct regs;
         if (!tracee::registers(tid, regs) || !vdsos.hold(regs)) continue;
-        auto has_run = step_out(tid, vdsos);
-        if (!has_run) return has_run;
-        some_have_run |= *has_run;
+        auto has_run = OMX_VALUE(step_out(tid, vdsos));
+        some_have_run |= has_run;
     }
     return some_have_run;
 }

@@ -1,4 +1,4 @@
-// The kernel's clocks that std::chrono lacks.
+// Reads the kernel's clocks.
 #pragma once
 #include <chrono>
 #include <ctime>
@@ -16,5 +16,8 @@ inline std::chrono::nanoseconds read_clock(clockid_t clock) {
 
 inline std::chrono::nanoseconds thread_cpu_time() { return read_clock(CLOCK_THREAD_CPUTIME_ID); }
 inline double as_seconds(std::chrono::duration<double> time) { return time.count(); }
+
+// The time that the cluster's code works with.
+inline double monotonic_seconds() { return as_seconds(read_clock(CLOCK_MONOTONIC)); }
 
 }  // namespace omx

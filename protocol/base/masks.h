@@ -16,4 +16,11 @@ constexpr bool ignored_by_default(int s) { return s == SIGCHLD || s == SIGURG ||
 constexpr int kChangesIds = 33;
 constexpr bool is_a_librarys(uint64_t mask) { return (mask | bit(kChangesIds)) == ~kNeverBlocked; }
 
+// Signals that a thread's own instruction raises.
+inline bool is_fault_or_breakpoint(const siginfo_t& info) {
+    int signal = info.si_signo;
+    if (signal == SIGTRAP) return info.si_code == SI_KERNEL;
+    return info.si_code > 0 && (signal == SIGSEGV || signal == SIGBUS || signal == SIGFPE || signal == SIGILL);
+}
+
 }  // namespace omx

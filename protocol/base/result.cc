@@ -1,5 +1,4 @@
 #include "protocol/base/result.h"
-#include "protocol/base/after_bug.h"
 #include <execinfo.h>
 #include <unistd.h>
 

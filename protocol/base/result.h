@@ -28,6 +28,12 @@ std::unexpected<Error> fail_errno(std::string_view what, int code = errno);
 void say_bugs_to(int fd);
 [[noreturn]] void check_failed(const char* file, int line, const char* expression, const std::string& doing);
 
+// After say_bugs_to, a crash or a failed check calls `report` from its signal handler, with that descriptor.
+void after_bug(void (*report)(int fd));
+
+// At a bug, `open` turns the descriptor of say_bugs_to into the one that is written to. It must not use the heap.
+void open_for_bugs_by(int (*open)(int fd));
+
 }  // namespace omx
 
 // A condition that only a bug of ours can violate. `doing` says what was being done.

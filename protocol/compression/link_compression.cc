@@ -7,7 +7,6 @@
 #include <ctime>
 
 #include "protocol/base/clocks.h"
-#include "protocol/base/monotonic.h"
 
 namespace omx {
 namespace {

@@ -27,7 +27,6 @@ public:
     };
     // As the kernel walks it (path_resolution(7)). `from`: where a relative path begins; empty: not known.
     Found find(std::string_view path, std::string_view from, bool follows) const;
-    bool is_empty() const { return size_ == 0; }
     // Whether anything has been said of it, be it that it isn't there.
     bool knows(std::string_view directory, std::string_view name) const;
 

@@ -11,7 +11,7 @@
 #include <optional>
 #include <utility>
 
-#include "protocol/base/after_bug.h"
+#include "protocol/base/result.h"
 #include "protocol/migration/migration_state.h"
 #include "protocol/migration/process_activity.h"
 #include "protocol/syscalls/table.h"

@@ -62,9 +62,8 @@ Result<TlsContext> TlsContext::basic() {
 }
 
 Result<TlsContext> TlsContext::with_key(const SigningKey& key, const Admission* admission) {
-    auto context = basic();
-    if (!context) return context;
-    auto* made = context->native();
+    auto context = OMX_VALUE(basic());
+    auto* made = context.native();
     auto certificate = certificate_for(key, admission);
     if (!certificate || !SSL_CTX_use_certificate(made, certificate.get()) ||
         !SSL_CTX_use_PrivateKey(made, key.native()))

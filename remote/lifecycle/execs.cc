@@ -94,7 +94,6 @@ void Restorer::on_exec_event(Thread& t) {
     auto told = caller ? caller->told_cpu_time : ToldCpuTime{};
     auto& leader = guests_.only_leader_left(p);
     leader.told_cpu_time = told;
-    tracee::request(PTRACE_SETOPTIONS, leader.tid, 0, tracee::kGuestOptions);          // they outlast an exec: see make_without_stop
     p.stage = Process::Stage::restoring;
     p.installed = std::make_shared<InstalledFiles>();
     restoring_begins(p);

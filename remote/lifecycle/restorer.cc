@@ -377,7 +377,7 @@ void Restorer::start_image(Thread& t) {
     p.locks_future = r.image.locks_future;
     p.core = r.image.core;
     note_handlers(p, r.image);
-    p.lender = HomePid(), p.by_default.reset();
+    p.lender = HomePid();
     p.island.is_mapped = r.plan->has_island;
     // See map_shared.
     p.alone &= std::ranges::none_of(

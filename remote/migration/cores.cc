@@ -4,7 +4,7 @@
 #include <csignal>
 
 #include "loader/os/task_status.h"
-#include "protocol/base/faults.h"
+#include "protocol/base/masks.h"
 #include "remote/migration/migration_source.h"
 
 namespace omx {

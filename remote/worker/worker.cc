@@ -10,7 +10,7 @@
 
 #include "loader/os/scheduling.h"
 #include "protocol/transport/pass_socket.h"
-#include "protocol/wire/kill_kind.h"
+#include "protocol/wire/frame_type.h"
 
 namespace omx {
 

@@ -1,6 +1,6 @@
 #include "loader/os/address_gaps.h"
 #include "loader/dump/capture.h"
-#include "loader/procfs/smaps.h"
+#include "loader/procfs/maps.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/os/vdso_symbols.h"
 #include "loader/blobs.h"

@@ -2,7 +2,7 @@
 #include "loader/image/image_check.h"
 #include "loader/pages/precopy.h"
 #include "loader/pages/arriving_rooms.h"
-#include "loader/procfs/smaps.h"
+#include "loader/procfs/maps.h"
 #include <cstring>
 #include <doctest/doctest.h>
 #include <fcntl.h>

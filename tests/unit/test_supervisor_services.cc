@@ -3,7 +3,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "protocol/wire/kill_kind.h"
+#include "protocol/wire/frame_type.h"
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/files/contents/file_server.h"
 #include "supervisor/files/delegation/delegation_server.h"

@@ -6,7 +6,7 @@
 
 #include "loader/os/memory_left.h"
 #include "loader/tracing/next_stop.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "remote/process/records/guest_calls.h"
 #include "remote/process/records/worker_setup.h"
 

@@ -2,8 +2,8 @@
 
 #include <sys/mman.h>
 
+#include "loader/procfs/maps.h"
 #include "loader/procfs/proc_files.h"
-#include "loader/procfs/smaps.h"
 #include "remote/process/records/guest.h"
 
 namespace omx {

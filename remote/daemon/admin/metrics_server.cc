@@ -2,7 +2,7 @@
 
 #include <sys/socket.h>
 
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 
 namespace omx {
 

@@ -1,7 +1,7 @@
 #include "remote/daemon/admin/node_admin.h"
 
 #include "policy/files/accounts.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "remote/base/node_log.h"
 #include "remote/daemon/main/session.h"
 

@@ -1,7 +1,7 @@
 #include "remote/daemon/cluster/cluster_service.h"
 
+#include "protocol/base/clocks.h"
 #include "protocol/base/descriptor_limit.h"
-#include "protocol/base/monotonic.h"
 #include "remote/base/node_log.h"
 #include "remote/daemon/cluster/node_fit.h"
 

@@ -1,5 +1,5 @@
 #include "remote/daemon/cluster/gossip_socket.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/security/gossip_seal.h"
 
 #include "protocol/transport/link.h"

@@ -7,7 +7,7 @@
 #include "loader/os/scheduling.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/time_units.h"
 #include "remote/daemon/admin/guest_list.h"
 

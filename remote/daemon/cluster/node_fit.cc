@@ -1,8 +1,9 @@
 #include "remote/daemon/cluster/node_fit.h"
 
+#include <linux/version.h>
 #include "loader/image/cpu_needs.h"
+#include "loader/os/vdso_symbols.h"
 #include "policy/memory/memory_limiter.h"
-#include "remote/base/kernel_release.h"
 #include "remote/daemon/main/sandbox.h"
 #include "remote/daemon/main/session.h"
 
@@ -32,7 +33,7 @@ NodeDescription describe_this_node(const NodeOptions& options) {
     if (auto changed = change_features(node.cpu, options.test_cpu); !changed) node.cpu = cpu_features();
     node.pid_max = pid_max_at_least(0).value_or(0);
     // Since Linux 6.14 each pid namespace has a pid_max of its own.
-    node.guest_pid_max = kernel_is_at_least(6, 14) ? kKernelPidLimit : node.pid_max;
+    node.guest_pid_max = kernel_version() >= KERNEL_VERSION(6, 14, 0) ? kKernelPidLimit : node.pid_max;
     node.total_mib = static_cast<uint32_t>(std::min(memory_status(HomePid(getpid())).total, options.max_memory) >> 20);
     if (options.job_memory != kUnlimited)
         node.job_mib = static_cast<uint32_t>(std::clamp<uint64_t>(soft_limit(options.job_memory) >> 20, 1, UINT32_MAX));

@@ -1,6 +1,6 @@
 #include "remote/daemon/limits/guest_accounts.h"
 
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "remote/base/node_log.h"
 
 namespace omx {

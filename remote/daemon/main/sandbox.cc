@@ -1,7 +1,7 @@
 #include "remote/daemon/main/sandbox.h"
 #include "loader/procfs/core_limit.h"
 #include "loader/restore/restore.h"
-#include "protocol/base/unique_fd.h"
+#include "protocol/base/descriptor_limit.h"
 #include "protocol/base/kernel_abi.h"
 #include <algorithm>
 #include <array>
@@ -49,14 +49,12 @@ Status set_capabilities(uint64_t permitted) {
 
 // RLIMIT_NOFILE as high as it goes: file contents are installed at the guest's own descriptor numbers.
 Status set_limits() {
-    rlimit files{};
-    if (getrlimit(RLIMIT_NOFILE, &files) < 0) return fail_errno("getrlimit");
-    files.rlim_cur = files.rlim_max;
+    raise_limit_of_files();
     // A guest's core belongs to home. 0 would hold back none that goes to a program, as a system may have it.
     rlimit core{};
     if (getrlimit(RLIMIT_CORE, &core) < 0) return fail_errno("getrlimit");
     core.rlim_cur = core.rlim_max = std::min<rlim_t>(CoreLimit::kNever, core.rlim_max);
-    if (setrlimit(RLIMIT_NOFILE, &files) < 0 || setrlimit(RLIMIT_CORE, &core) < 0) return fail_errno("setrlimit");
+    if (setrlimit(RLIMIT_CORE, &core) < 0) return fail_errno("setrlimit");
     return {};
 }
 

@@ -53,10 +53,9 @@ NodeView NodeProcfs::view_of(Process& p, HomeTid task) {
 }
 
 Result<std::string> NodeProcfs::proc_text(Process& p, const ProcAsk& ask, ProcFile file) {
-    auto text = read_text_file(fmt::format("{}/{}", path_of(ask), name(file)), kLongestText);
-    if (!text) return text;
+    auto text = OMX_VALUE(read_text_file(fmt::format("{}/{}", path_of(ask), name(file)), kLongestText));
     auto maps = file == ProcFile::maps ? Result<std::string>("") : read_text_file(path_of(ask) + "/maps", kLongestText);
-    return in_homes_terms(file, *text, maps ? *maps : "", view_of(p, ask.of_thread ? ask.task : HomeTid()));
+    return in_homes_terms(file, text, maps ? *maps : "", view_of(p, ask.of_thread ? ask.task : HomeTid()));
 }
 
 // Of a big file that it maps a part is asked for that hasn't come yet: the answer waits for it.

@@ -32,22 +32,6 @@ private:
 };
 }  // namespace
 
-// Who spawns a program (posix_spawn) gives the child the default action for each of 62 signals, nearly all of which have it already:
-// home needn't hear that. Its flags, which then differ there, are gone when it executes.
-bool action_stays(GuestThread& t, const CallArgs& args) {
-    auto& p = *t.process;
-    SignalAction action;
-    auto signal = args[0];
-    if (!p.lender.value || !args[1] || args[3] != sizeof action.mask || signal < 1 || signal > 64 || signal == SIGCHLD) return false;
-    p.memory.through(t.tid);
-    if (p.memory.read(GuestAddr(args[1]), std::as_writable_bytes(std::span(&action, 1))) != sizeof action || action.handler) return false;
-    if (!p.by_default) {
-        TaskStatus now(t.tid);
-        p.by_default = now.exists() ? ~(now.mask("SigIgn") | now.mask("SigCgt")) : 0;
-    }
-    return *p.by_default & bit(static_cast<int>(signal));
-}
-
 // Home's half of an action can't fail where ours doesn't, and who could know of it hears that behind home: so nobody waits for that.
 // But SIGTRAP is no signal as others to a deputy.
 bool SignalMasks::tells_action(Thread& t, const CallArgs& args) {
@@ -78,7 +62,6 @@ void note_handler(GuestThread& t, const CallArgs& args) {
     SignalAction action;
     if (!args[1]) return;
     int signal = static_cast<int>(args[0]);
-    p.by_default.reset();
     p.handlers.erase(signal);
     p.memory.through(t.tid);
     if (!read_object(p.memory, args[1], action)) return;

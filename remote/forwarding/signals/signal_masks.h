@@ -40,7 +40,6 @@ bool hands_back_first(GuestThread&, const GuestCall&);
 bool hands_back_before_exec(GuestThread&);
 void begin_handing_back(GuestThread&, uint64_t wanted);
 bool hides_from_signals(const GuestThread&);
-bool action_stays(GuestThread&, const CallArgs&);
 bool mask_stays_here(GuestThread&, const CallArgs&);
 
 }  // namespace omx

@@ -112,10 +112,6 @@ void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr,
         t.process->listener->proceed(notification);
         return;
     }
-    if (nr == SYS_rt_sigaction && action_stays(t, args)) {
-        t.process->listener->proceed(notification);
-        return;
-    }
     if (nr == SYS_rt_sigaction && masks_.tells_action(t, args)) {
         t.process->listener->proceed(notification);
         return;

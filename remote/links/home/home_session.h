@@ -16,7 +16,6 @@ public:
     void link_ended(const Error&);
     // Tells home that all guests must leave. `id` is that of the frame.
     void say_ending(uint64_t id);
-    bool is_ending() const { return is_ending_; }
     bool is_over() const { return ended_.has_value(); }
     // A link that home has closed is the normal end of a job.
     Status outcome() const {

@@ -28,12 +28,11 @@ Status knock(int socket) {
 
 Result<UniqueFd> reach(const DialRequest& request) {
     auto address = Address::parse(request.peer.node);
-    auto socket = address ? connect_to(*address, kDialSeconds * 1000) : std::unexpected(address.error());
-    if (!socket) return socket;
-    OMX_TRY(check_listener_owner(socket->get()));
-    OMX_TRY(knock(socket->get()));
+    auto socket = OMX_VALUE(address ? connect_to(*address, kDialSeconds * 1000) : std::unexpected(address.error()));
+    OMX_TRY(check_listener_owner(socket.get()));
+    OMX_TRY(knock(socket.get()));
     auto hello = whole_frame(FrameType::join_peer, JoinHello{.token = request.peer.session, .number = request.ticket});
-    if (send(socket->get(), hello.data(), hello.size(), MSG_NOSIGNAL) != std::ssize(hello)) return fail_errno("send");
+    if (send(socket.get(), hello.data(), hello.size(), MSG_NOSIGNAL) != std::ssize(hello)) return fail_errno("send");
     return socket;
 }
 

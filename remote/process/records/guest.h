@@ -20,7 +20,7 @@
 #include "remote/files/contents/contents.h"
 #include "remote/process/state/guest_island.h"
 #include "remote/process/state/long_transfers.h"
-#include "remote/links/peers/page_route.h"
+#include "remote/links/peers/peer_link.h"
 #include "remote/process/state/overtaken_write.h"
 #include "remote/process/records/homing.h"
 #include "remote/process/traps/listener.h"
@@ -176,7 +176,6 @@ struct GuestProcess {
     std::unique_ptr<GoingAhead> going_ahead;     // it is wanted there, and still runs
     PageRoute route;
     HomePid lender;                              // that waits in vfork until this process executes or ends; 0: none
-    std::optional<uint64_t> by_default;          // of such a child: signals with no action of its own
     bool frozen = false;                         // for either of the next two reasons
     bool is_stopped = false, is_suspended = false;       // by job control; for a memory limit
     bool folds_cpus = false;                     // it runs on CPUs whose numbers home lacks: see CpuNumbering
@@ -237,7 +236,6 @@ public:
     bool may_use(GuestProcess&, const SnapshotTime&);
     // The thread is answered from what home watches, and knows that from then on.
     void note_use_of_names(GuestThread&);
-    bool empty() const { return processes_.empty(); }
     size_t thread_count() const { return threads_.size(); }
     const auto& processes() const { return processes_; }
 

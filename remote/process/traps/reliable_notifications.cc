@@ -1,8 +1,10 @@
 #include "remote/process/traps/reliable_notifications.h"
 
-#include <string_view>
+#include <sys/utsname.h>
 
-#include "remote/base/kernel_release.h"
+#include <array>
+#include <cstdio>
+#include <string_view>
 
 namespace omx {
 
@@ -10,7 +12,10 @@ bool has_reliable_notifications(const std::string& release, const std::string& v
     constexpr std::string_view kDebian = " Debian ";
     // Debian's release has the number of its ABI in place of the patch level.
     auto at = version.find(kDebian);
-    auto kernel = kernel_release_in(at == std::string::npos ? release : version.substr(at + kDebian.size()));
+    const auto text = at == std::string::npos ? release : version.substr(at + kDebian.size());
+    using KernelRelease = std::array<unsigned, 3>;
+    KernelRelease kernel{};
+    std::ignore = std::sscanf(text.c_str(), "%u.%u.%u", kernel.data(), &kernel[1], &kernel[2]);
     auto is_fixed_since = [&](KernelRelease fixed) {
         return kernel >= fixed && kernel < KernelRelease{fixed[0], fixed[1] + 1, 0};
     };

@@ -6,7 +6,7 @@
 
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/words.h"
 
 namespace omx {

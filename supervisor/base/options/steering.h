@@ -1,7 +1,7 @@
 // What has been said about one process, and done to it by its policy. It follows the process from supervisor to
 // supervisor, and children inherit it.
 #pragma once
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/cluster/placement_rules.h"
 #include "protocol/recovery/recover_mode.h"
 

@@ -1,8 +1,8 @@
 #include "supervisor/checkpoints/guard/checkpoint.h"
 
 #include "loader/image/remote_regions.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/masks.h"
-#include "protocol/base/monotonic.h"
 #include "supervisor/checkpoints/pages/locked_pages.h"
 #include "supervisor/checkpoints/pages/secrecy.h"
 #include "supervisor/process/open_files/kept_files.h"

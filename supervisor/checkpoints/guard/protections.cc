@@ -5,7 +5,7 @@
 
 #include "loader/os/local_files.h"
 #include "loader/pages/family.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/present.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/slow_io/parcel.h"

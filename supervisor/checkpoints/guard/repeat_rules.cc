@@ -3,7 +3,7 @@
 #include <filesystem>
 
 #include "loader/os/local_files.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/present.h"
 #include "protocol/syscalls/heap_arena.h"
 #include "supervisor/base/options/job_setup.h"

@@ -4,7 +4,7 @@
 #include <thread>
 
 #include "loader/os/task_status.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/stderr.h"
 #include "supervisor/cli/jobs/job_processes.h"
 #include "supervisor/cli/run/commands.h"

@@ -6,7 +6,7 @@
 
 #include "policy/files/accounts.h"
 #include "policy/files/policy_files.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/stderr.h"
 #include "supervisor/cli/jobs/job_processes.h"
 #include "supervisor/cli/jobs/job_views.h"

@@ -142,10 +142,9 @@ Result<FileResponse> FileNode::attempt(FileRequest request) {
     const auto& connection = *taken;
     if (request.op == Op::set_owner)
         swap_ids(request.values[0], connection.uid, geteuid()), swap_ids(request.values[1], connection.gid, getegid());
-    auto response = exchange(*connection.link, request, [this] { return connect().has_value(); });
-    if (!response) return response;
-    swap_ids(response->facts.st_uid, connection.uid, geteuid()),
-        swap_ids(response->facts.st_gid, connection.gid, getegid());
+    auto response = OMX_VALUE(exchange(*connection.link, request, [this] { return connect().has_value(); }));
+    swap_ids(response.facts.st_uid, connection.uid, geteuid()),
+        swap_ids(response.facts.st_gid, connection.gid, getegid());
     keep_connection(std::move(taken));
     return response;
 }

@@ -222,8 +222,7 @@ Result<UniqueFd> prepare_to_resume(RunOptions& o, const SavedJob& job) {
     if (!loaded.mistake.empty()) complain(loaded.mistake, 0);
     o.rules.policy = std::move(loaded.policy);
     o.allows_richer_cpus |= o.rules.policy.allows_richer_cpus();
-    auto claim = prepare_saves(o, &job);
-    if (!claim) return claim;
+    auto claim = OMX_VALUE(prepare_saves(o, &job));
     if (o.where_defaulted && connect_to_daemon(daemon_socket_name())) o.balancing.daemon = daemon_socket_name();
     if (names_ssh_place(o) && !use_tunnels(o)) return fail("no node can be reached");
     return claim;

@@ -6,7 +6,7 @@
 
 #include "loader/os/memory_left.h"
 #include "loader/os/task_status.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/security/hex.h"
 #include "supervisor/cli/jobs/job_processes.h"
 #include "supervisor/job/loop/supervise.h"

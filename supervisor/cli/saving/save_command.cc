@@ -151,12 +151,11 @@ void tell_leader(const UniqueFd& leader, const std::string& text) {
 // Returns the line for the user, if there is one.
 Result<std::string> commit_save(SavedJob& job, SaveWriter& writer, const std::string& file, bool is_last,
                                 JobFate fate) {
-    auto notice = writer.earlier() ? "" : keep_unfinished_save(file, job);
-    if (!notice) return notice;
+    auto notice = OMX_VALUE(writer.earlier() ? "" : keep_unfinished_save(file, job));
     if (is_last) {
         auto line = fmt::format("the job is saved; `omxsup restore {}` continues it", as_command_line({&file, 1}));
-        *notice = notice->empty() ? line : fmt::format("{} ({})", line, *notice);
-        job.notes.last_line = RawText(fmt::format("omxsup: {}\n", *notice));
+        notice = notice.empty() ? line : fmt::format("{} ({})", line, notice);
+        job.notes.last_line = RawText(fmt::format("omxsup: {}\n", notice));
     }
     OMX_TRY(writer.commit(job, fate));
     return notice;

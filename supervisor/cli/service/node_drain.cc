@@ -4,7 +4,7 @@
 #include <map>
 #include <thread>
 
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/pidfd.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/cli/service/drain_watch.h"

@@ -87,9 +87,8 @@ bool node_is_running() { return connect_to_daemon(own_daemon_socket_name()).has_
 
 Result<std::string> start_node_service(ServiceKind kind, const Words& options) {
     bool is_system = kind == ServiceKind::system;
-    auto program = is_system ? install_for_system() : install_for_user();
-    if (!program) return program;
-    Words command{*program, "node", "--log"};
+    auto program = OMX_VALUE(is_system ? install_for_system() : install_for_user());
+    Words command{program, "node", "--log"};
     if (is_system) command.emplace_back("--system");
     command.insert(command.end(), options.begin(), options.end());
     auto log = node_log_path(is_system);

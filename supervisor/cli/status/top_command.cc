@@ -5,9 +5,9 @@
 #include <cstring>
 #include <thread>
 
+#include "protocol/base/clocks.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/json.h"
-#include "protocol/base/monotonic.h"
 #include "protocol/base/pidfd.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"

@@ -47,7 +47,6 @@ public:
     void forget();
     // The containers whose names it tells too.
     ContainerViews& views() { return views_; }
-    const ContainerViews& views() const { return views_; }
     // How many walks have ended at something in an image that is not known yet.
     uint64_t misses_in_images() const { return misses_in_images_; }
     // It is called when the file threads have found names of an image.

@@ -11,7 +11,7 @@
 #include "loader/dump/original_files.h"
 #include "loader/os/local_files.h"
 #include "loader/procfs/descriptor_info.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/metadata/container_paths.h"
 #include "protocol/syscalls/judges.h"
 #include "supervisor/base/counters/stats.h"

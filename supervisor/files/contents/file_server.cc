@@ -23,27 +23,25 @@ Result<FileKey> FileServer::register_file(HomePid pid, UniqueFd file) {
     if (files_.size() >= most_files_)
         return fail(fmt::format("the node would have to fetch more than {} mapped files at once (raise --limit files=N)", most_files_));
     if (auto served = ServedFile::behind(file.get())) {
-        auto key = served->key();
-        if (!key) return key;
-        key->handle = next_file_++;
-        kept_.keep(pid, *key, served->path());
+        auto key = OMX_VALUE(served->key());
+        key.handle = next_file_++;
+        kept_.keep(pid, key, served->path());
         if (!served->has_no_local_writer()) kept_.watch_served(pid, served->path()->get());
-        files_[key->handle] = {.fd = std::move(file), .served = std::move(served)};
+        files_[key.handle] = {.fd = std::move(file), .served = std::move(served)};
         if (auto p = table_.process(pid); p && kept_.has_many_new(pid)) ask_what_is_mapped(*p);
         return key;
     }
     if (is_path_only(file.get())) file = OriginalFiles(pid, HomeTid(pid.value)).readable(file.get(), files_);
     if (!file) return fail("a file that it maps can't be opened any more");
-    auto key = key_of(file.get());
-    if (!key) return key;
-    key->handle = next_file_++;
+    auto key = OMX_VALUE(key_of(file.get()));
+    key.handle = next_file_++;
     struct stat facts{};
     bool has_writer = SharedFiles::may_write(file.get()) ||
                       (SharedFiles::one_page_cache(file.get()) && somebody_has_it_to_write(file.get()));
-    key->cacheable = key->cacheable && !has_writer && fstat(file.get(), &facts) == 0 && will_get_new_key(file.get(), facts);
-    auto reader = kept_.keep(pid, *key, file.get());
+    key.cacheable = key.cacheable && !has_writer && fstat(file.get(), &facts) == 0 && will_get_new_key(file.get(), facts);
+    auto reader = kept_.keep(pid, key, file.get());
     if (has_writer) note_writer(file.get());
-    files_[key->handle] = {.fd = std::move(file), .reader = std::move(reader)};
+    files_[key.handle] = {.fd = std::move(file), .reader = std::move(reader)};
     if (auto p = table_.process(pid); p && kept_.has_many_new(pid)) ask_what_is_mapped(*p);
     return key;
 }

@@ -6,7 +6,7 @@
 
 #include "loader/dump/capture.h"
 #include "loader/os/local_files.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/files/requests.h"
 #include "protocol/pieces/messages.h"
 #include "supervisor/base/counters/stats.h"

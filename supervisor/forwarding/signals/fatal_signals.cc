@@ -2,7 +2,7 @@
 
 #include "loader/procfs/proc_files.h"
 #include "loader/tracing/tracee.h"
-#include "protocol/base/faults.h"
+#include "protocol/base/masks.h"
 #include "protocol/base/present.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"
 #include "supervisor/process/records/dispositions.h"

@@ -12,8 +12,8 @@
 
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/kernel_abi.h"
-#include "protocol/base/monotonic.h"
 #include "protocol/recorder/precondition.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal_sizes.h"

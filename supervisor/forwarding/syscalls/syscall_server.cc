@@ -11,7 +11,7 @@
 #include <ctime>
 
 #include "protocol/base/kernel_abi.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/trace.h"
 #include "supervisor/base/counters/stats.h"

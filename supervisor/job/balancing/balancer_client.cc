@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "loader/os/task_status.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 
 namespace omx {
 namespace {

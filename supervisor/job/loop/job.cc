@@ -1,7 +1,7 @@
 #include "supervisor/job/loop/job.h"
 #include "protocol/transport/dispatch.h"
 #include "loader/dump/held_files.h"
-#include "protocol/base/after_bug.h"
+#include "protocol/base/result.h"
 #include "supervisor/base/slow_io/packed_output.h"
 #include "supervisor/base/slow_io/file_threads.h"
 

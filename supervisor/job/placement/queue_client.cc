@@ -1,7 +1,7 @@
 #include "supervisor/job/placement/queue_client.h"
 
 #include "loader/os/scheduling.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 
 namespace omx {
 

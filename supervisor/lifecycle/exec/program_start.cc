@@ -243,15 +243,14 @@ Result<Image> ProgramStart::dump(Process& p, bool is_exec) {
     if (!is_exec) OMX_TRY(p.ids.may_leave());
     OMX_TRY(p.ids.may_go_to(setup_.node_features));
     auto registrar = [&](UniqueFd file, auto&) { return file_server_.register_file(p.pid, std::move(file)); };
-    auto image = capture_exec(p.pid, registrar, file_server_.lookups().found_for(p.pid));
-    if (!image) return image;
-    OMX_TRY(p.ids.add_to(*image));
-    OMX_TRY(leave_room_for_deputy(image->regions));
-    OMX_TRY(leaves_room(*image));
-    OMX_TRY(check_limits(image->limits, setup_.node_limits));
+    auto image = OMX_VALUE(capture_exec(p.pid, registrar, file_server_.lookups().found_for(p.pid)));
+    OMX_TRY(p.ids.add_to(image));
+    OMX_TRY(leave_room_for_deputy(image.regions));
+    OMX_TRY(leaves_room(image));
+    OMX_TRY(check_limits(image.limits, setup_.node_limits));
     OMX_TRY(may_make_slots());
     OMX_TRY(may_have_descriptor(p.pid));
-    OMX_TRY(first_checkpoints_.may_leave(p, *image));
+    OMX_TRY(first_checkpoints_.may_leave(p, image));
     return image;
 }
 

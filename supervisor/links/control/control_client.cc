@@ -4,7 +4,7 @@
 #include <set>
 
 #include "loader/os/task_status.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "supervisor/links/control/control_socket.h"
 
 namespace omx {

@@ -1,6 +1,6 @@
 #include "supervisor/links/node/old_copies.h"
 
-#include "protocol/wire/kill_kind.h"
+#include "protocol/wire/frame_type.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/process/records/migration_registry.h"
 

@@ -2,7 +2,7 @@
 
 #include "loader/image/hard_limits.h"
 #include "loader/image/remote_regions.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/present.h"
 #include "protocol/security/route_messages.h"
 #include "protocol/transport/tunnel_address.h"

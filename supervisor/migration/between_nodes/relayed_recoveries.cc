@@ -1,6 +1,6 @@
 // The part of RelaySource for a balanced process that has lost its guest and does not fit at home. Its recovery at home
 // waits meanwhile. A relay changes nothing that this needs, so it may fail at any step.
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/present.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/lifecycle/detach/detacher.h"

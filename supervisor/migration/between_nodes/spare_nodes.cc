@@ -4,7 +4,7 @@
 
 #include "policy/memory/memory_gauge.h"
 #include "policy/rules/program_rules.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 
 namespace omx {
 namespace {

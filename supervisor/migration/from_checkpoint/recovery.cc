@@ -6,8 +6,8 @@
 
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/masks.h"
-#include "protocol/base/monotonic.h"
 #include "protocol/base/present.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/options/job_setup.h"

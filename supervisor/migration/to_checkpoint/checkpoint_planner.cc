@@ -2,7 +2,7 @@
 
 #include <sys/syscall.h>
 
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/links/node/node_session.h"

@@ -4,7 +4,7 @@
 
 #include "loader/image/image_check.h"
 #include "loader/pages/family.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/present.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"

@@ -1,6 +1,6 @@
 #include "supervisor/migration/to_checkpoint/exposure_watch.h"
 
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/slow_io/parcel.h"
 #include "supervisor/checkpoints/guard/protections.h"

@@ -1,6 +1,6 @@
 #include "supervisor/migration/to_checkpoint/protection_reporter.h"
 
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/present.h"
 #include "supervisor/base/options/job_setup.h"
 

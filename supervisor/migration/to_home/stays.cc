@@ -61,8 +61,8 @@ static std::vector<SlotOp> empty_again(const DeputyProcess& p, const Homecoming&
     return ops;
 }
 
-// When no thread is in a call here any more but in such as can't be left: those its guest makes again, and has their answers
-// (is_made_already). What the others have brought goes to the node. What has been mapped is undone, as when a process has left
+// When no thread is in a call here any more but in such as can't be left: those its guest makes again, and has their answers.
+// What the others have brought goes to the node. What has been mapped is undone, as when a process has left
 // home.
 void IncomingMigration::stay_there(Process& p) {
     auto is_busy = [](auto& t) { return t.second->call.is_posted() && !goes_on_alone(*t.second); };

@@ -54,16 +54,15 @@ Setting setting_of(const CpuTimerState& timer) {
 Result<std::vector<CpuTimerState>> cpu_timers_of(const DeputyProcess& p) {
     auto process = ProcDir::open(p.pid);
     auto text = process ? process->read_text("timers") : std::unexpected(process.error());
-    auto timers = parse_cpu_timers(text.value_or(""), p.pid, p.threads.size(), p.ids.finder());
-    if (!timers) return timers;
-    for (auto& timer : *timers) {
+    auto timers = OMX_VALUE(parse_cpu_timers(text.value_or(""), p.pid, p.threads.size(), p.ids.finder()));
+    for (auto& timer : timers) {
         TaskStatus status(timer.thread.value ? timer.thread : HomeTid(p.pid.value));
         // Who sets a timer anew loses that (Linux 6.13). One that isn't blocked the deputy takes before.
         if (!timer.silent && (status.pending() & status.mask("SigBlk")) >> (timer.signal - 1) & 1)
             return fail("the signal of a timer of its CPU time is blocked, and pending");
     }
-    for (int which : {ITIMER_VIRTUAL, ITIMER_PROF}) timers->push_back({.kind = Kind::interval, .number = which});
-    if (timers->size() > kMostTimers) return fail(fmt::format("it has {} timers of its CPU time", timers->size() - 2));
+    for (int which : {ITIMER_VIRTUAL, ITIMER_PROF}) timers.push_back({.kind = Kind::interval, .number = which});
+    if (timers.size() > kMostTimers) return fail(fmt::format("it has {} timers of its CPU time", timers.size() - 2));
     return timers;
 }
 

@@ -24,7 +24,7 @@
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "loader/pages/send_pages.h"
-#include "loader/procfs/smaps.h"
+#include "loader/procfs/maps.h"
 #include "loader/tracing/thread_steps.h"
 #include "loader/vdso/leave_vdsos.h"
 #include "protocol/base/kernel_abi.h"

@@ -24,7 +24,7 @@ public:
     enum class Admission : uint8_t {
         start,
         queue,
-        retry,     // A second clone that the node asks for in advance. The node asks again.
+        retry,     // A second clone that a node of release 0.4.0 asks for in advance. The node asks again.
         conflict,  // The node has broken the rule of one call at a time.
     };
     // How a call that arrives relates to one that its guest has left in a migration.

@@ -3,7 +3,7 @@
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "policy/cluster/away_budgets.h"
-#include "protocol/base/monotonic.h"
+#include "protocol/base/clocks.h"
 #include "protocol/base/words.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/slow_io/served_settings.h"

@@ -13,7 +13,7 @@
 #include "loader/dump/handler_frames.h"
 #include "loader/image/image_check.h"
 #include "loader/os/vdso_symbols.h"
-#include "loader/procfs/smaps.h"
+#include "loader/procfs/maps.h"
 #include "loader/vdso/our_vdso.h"
 #include "loader/vdso/vdso_detours.h"
 #include "supervisor/saving/dump/process_census.h"

@@ -5,7 +5,7 @@
 #include "loader/dump/held_files.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"
-#include "loader/procfs/smaps.h"
+#include "loader/procfs/maps.h"
 #include "supervisor/checkpoints/pages/secrecy.h"
 #include "supervisor/links/control/asking.h"
 #include "supervisor/saving/dump/kernel_objects.h"
