@@ -1,7 +1,6 @@
 // What daemons say to each other over UDP. docs/internals/balancer.md describes the exchanges.
 #pragma once
 #include "protocol/cluster/node_control.h"
-#include "protocol/transport/default_port.h"
 #include "protocol/transport/udp_address.h"
 #include "protocol/wire/frames.h"
 

@@ -77,7 +77,7 @@ struct FetchContent {
     uint64_t file = 0;
     FileReference source;
     uint32_t bytes = 0;       // From its beginning.
-    bool is_awaited = false;  // By a guest, which makes it a round trip. Only release 0.4.0 asks ahead.
+    bool is_awaited = false;  // By a guest, which makes it a round trip.
 };
 
 // A guest has read a file whose access time changes by that.

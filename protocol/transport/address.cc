@@ -1,6 +1,6 @@
 // Where a node listens, how home gets there, and who is at the other end.
 #include "protocol/transport/tunnel_address.h"
-#include "protocol/transport/default_port.h"
+#include "protocol/transport/udp_address.h"
 #include "protocol/transport/hosts.h"
 #include "protocol/transport/link.h"
 #include "protocol/base/waiting.h"

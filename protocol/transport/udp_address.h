@@ -21,4 +21,7 @@ struct UdpAddress {
     auto operator<=>(const UdpAddress&) const = default;
 };
 
+// Of a node, for TCP and for gossip.
+constexpr uint16_t kDefaultPort = 7117;
+
 }  // namespace omx

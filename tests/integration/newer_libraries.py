@@ -41,7 +41,7 @@ def expect_island_calls(ctx, library, at_least):
 
 def case_the_log_of_a_local_node_shows_that_each_shape_of_a_site_is_rewritten(ctx):
     log = debug_log_of(ctx, ctx.guest("shares_hot_call_sites"))
-    for event in "exit_group", "stopped, event", "gets signal", "image":
+    for event in "exit_group", "stop.seccomp", "stop.signal", "frame:image":
         ctx.expect(event in log, f"the log has no {event!r}")
     if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (5, 19):
         ctx.expect(log.count("can be rewritten") >= 9 and "cannot be" not in log, re.findall(".*rewritten", log))

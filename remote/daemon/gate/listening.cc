@@ -2,8 +2,8 @@
 
 #include "loader/os/cpu_usage.h"
 #include "protocol/cluster/daemon_socket.h"
-#include "protocol/transport/default_port.h"
 #include "protocol/transport/hosts.h"
+#include "protocol/transport/udp_address.h"
 #include "remote/base/node_log.h"
 
 namespace omx {

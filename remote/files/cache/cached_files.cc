@@ -2,16 +2,22 @@
 
 #include <algorithm>
 
+#include "protocol/metadata/container_paths.h"
+
 namespace omx {
 
 using ContentState = CachedFile::State;
 
 namespace {
 
-constexpr uint64_t kMaxEagerBytes = 256 << 10;
+constexpr uint64_t kMaxAheadFileBytes = 256 << 10;
 
 // A loader reads only the headers of a library, and maps the rest.
 bool is_library(const CachedFile& file) { return file.path.ends_with(".so") || file.path.contains(".so."); }
+
+bool is_worth_loading_ahead(const CachedFile& file) {
+    return !file.is_directory() && file.size() <= kMaxAheadFileBytes && !file.has(file.size()) && !is_library(file);
+}
 
 }  // namespace
 
@@ -71,20 +77,34 @@ bool CachedFiles::load_from_node(const File& file) {
     return true;
 }
 
-void CachedFiles::fetch(const File& file, uint64_t bytes, const cache::FileReference& source) {
+void CachedFiles::fetch(const File& file, uint64_t bytes, const cache::FileReference& source, bool is_awaited) {
     file->state = ContentState::fetching;
     fetches_[++last_fetch_] = file;
-    tell_(cache::FetchContent{last_fetch_, source, static_cast<uint32_t>(bytes), true});
+    tell_(cache::FetchContent{last_fetch_, source, static_cast<uint32_t>(bytes), is_awaited});
+}
+
+// Home numbers the files of an image by directory, and a program that reads one of them mostly reads others too.
+void CachedFiles::fetch_after(PinId missed) {
+    constexpr size_t kNeighbours = 128;
+    uint64_t left_bytes = 64 << 10;
+    auto at = pinned_.upper_bound(missed);
+    for (size_t seen = 0; at != pinned_.end() && seen < kNeighbours; ++at, seen++) {
+        const auto& file = at->second;
+        if (file->state != ContentState::idle || !is_worth_loading_ahead(*file) || file->size() > left_bytes) continue;
+        left_bytes -= file->size();
+        fetch(file, file->size(), {.pin = file->pin}, false);
+    }
 }
 
 void CachedFiles::load(const File& file, uint64_t end, const cache::FileReference& source) {
     // A snapshot of a new file is likely to be outdated before a large one has been read.
-    uint64_t max_bytes = file->pin || file->traits.is_lasting ? cache::kMaxContentBytes : kMaxEagerBytes / 2;
+    uint64_t max_bytes = file->pin || file->traits.is_lasting ? cache::kMaxContentBytes : kMaxAheadFileBytes / 2;
     if (file->has(end) || file->state != ContentState::idle) return;
-    bool is_head_enough = end <= cache::kHeadBytes && (is_library(*file) || file->size() > kMaxEagerBytes);
-    if (is_head_enough) return fetch(file, std::min<uint64_t>(cache::kHeadBytes, file->size()), source);
+    bool is_head_enough = end <= cache::kHeadBytes && (is_library(*file) || file->size() > kMaxAheadFileBytes);
+    if (is_head_enough) return fetch(file, std::min<uint64_t>(cache::kHeadBytes, file->size()), source, true);
     if (file->size() > max_bytes || load_from_node(file)) return;
-    fetch(file, file->size(), source);
+    fetch(file, file->size(), source, true);
+    if (file->pin & kImagePin) fetch_after(file->pin);
 }
 
 void CachedFiles::note_use(CachedFile& file) {

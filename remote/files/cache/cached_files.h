@@ -55,7 +55,8 @@ private:
     void invalidate(PinId);
     void fill(const File&, View content);
     bool load_from_node(const File&);
-    void fetch(const File&, uint64_t bytes, const cache::FileReference&);
+    void fetch(const File&, uint64_t bytes, const cache::FileReference&, bool is_awaited);
+    void fetch_after(PinId missed);
 
     Contents& contents_;
     std::function<void(const cache::FromNode&)> tell_;

@@ -100,6 +100,7 @@ void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
 
 void SyscallForwarder::begin_call(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto placement = place_of(nr, args);
+    OMX_DEBUG("{}: {} {}", t.tid.value, call_name(nr), name(placement.place));
     const bool finds_nothing = busy_polls_.finds_nothing(t, nr, args);
     if (nr == SYS_rt_sigsuspend && t.masked_call && GuestAddr(args[0]) == t.mask_address) {  // ours: become_sigsuspend
         t.process->listener->proceed(notification);

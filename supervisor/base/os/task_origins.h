@@ -1,4 +1,5 @@
-// Tells whose a new task is. It avoids /proc, where the first look at a task costs as much as making a thread.
+// Tells whose a new task is. For threads it avoids /proc, where the first look at a task costs as much as making a
+// thread.
 #pragma once
 #include "protocol/base/types.h"
 

@@ -7,7 +7,7 @@
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/cluster/system_service.h"
 #include "protocol/security/hex.h"
-#include "protocol/transport/default_port.h"
+#include "protocol/transport/udp_address.h"
 #include "supervisor/cli/cluster/member_commands.h"
 #include "supervisor/cli/members/enrolment.h"
 #include "supervisor/cli/service/node_change.h"

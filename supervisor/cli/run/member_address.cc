@@ -5,7 +5,6 @@
 #include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/security/key_store.h"
-#include "protocol/transport/default_port.h"
 #include "protocol/transport/hosts.h"
 #include "protocol/transport/udp_address.h"
 
