@@ -146,8 +146,8 @@ void GuestStops::on_process_end(Process& p, int status, const rusage& usage) {
     auto threads = p.threads;
     source_.stays_behind(p);
     guests_.remove_process(pid);
-    auto shares_listener = [&](const auto& each) { return each.second->listener == p.listener; };
-    if (p.listener && std::ranges::none_of(guests_.processes(), shares_listener)) loop_.unwatch_readable(p.listener->fd());
+    // The base of a family may outlive all guests that share its listener.
+    if (p.listener && p.listener->over()) loop_.unwatch_readable(p.listener->fd());
     for (pid_t tid : threads) clones_.clone_lost_thread(HomeTid(tid));
     source_.bring_who_is_alone();
     restorer_.start_waiting_stubs();
