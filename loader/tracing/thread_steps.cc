@@ -56,7 +56,7 @@ bool resume_sleep(CallInjector& thread, ThreadState& state, uint64_t left_at) {
     }
     regs.rax = static_cast<uint64_t>(result);
     // This tells the wait from a later one at the same place.
-    if (is_futex) regs.orig_rax = SYS_restart_syscall;
+    regs.orig_rax = SYS_restart_syscall;
     return true;
 }
 

@@ -1,5 +1,5 @@
 // Who writes much at once gets it all out, though a timer rings more often than that takes: to a file in one call, to a pipe or a
-// socket in as many as the handler makes of it.
+// socket in as many as the handler makes of it. A thread that blocks the signal gets no short write.
 #include "guest.h"
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -31,6 +31,28 @@ static void write_all(int ends[2], ssize_t (*rest)(int, size_t)) {
     guest_wait_for("reader", reader);
 }
 
+static void *write_whole(void *to) {
+    int short_writes = 0;
+    for (int i = 0; i < 12; i++) short_writes += write(*(int *)to, data, 4 << 20) != 4 << 20;
+    IS(short_writes);
+    close(*(int *)to);
+    return NULL;
+}
+
+static void write_with_signal_blocked(void) {
+    int ends[2];
+    sigset_t all, before;
+    pthread_t writer;
+    static char piece[1 << 18];
+    pipe(ends);
+    sigfillset(&all);
+    pthread_sigmask(SIG_BLOCK, &all, &before);
+    pthread_create(&writer, NULL, write_whole, &ends[1]);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    while (read(ends[0], piece, sizeof piece) > 0) continue;
+    pthread_join(writer, NULL);
+}
+
 int main(void) {
     for (unsigned i = 0; i < size; i += 61) data[i] = (char)(i / 251);
     sigaction(SIGALRM, &(struct sigaction){.sa_handler = handler, .sa_flags = SA_RESTART}, NULL);
@@ -47,5 +69,6 @@ int main(void) {
     pipe(ends), write_all(ends, by_write);
     pipe(ends), write_all(ends, by_writev);
     socketpair(AF_UNIX, SOCK_STREAM, 0, ends), write_all(ends, by_send);
+    write_with_signal_blocked();
     return 0;
 }

@@ -7,6 +7,8 @@ import time
 
 from attaching import ask, place_of
 from context import read_line, tracer_of, wait_until
+from interface import Script
+from refused_moves import cluster_of_two
 
 TIME_OUT_MS, LATENESS_MS = 3000, 1200
 TIMED_OUT = ["sigtimedwait: EAGAIN", "futex: ETIMEDOUT", "semtimedop: EAGAIN", "epoll_wait: 0", "epoll_pwait2: 0",
@@ -49,6 +51,16 @@ def move_late_in_the_wait(ctx, mode, *places):
 
 def case_time_outs_go_on_when_their_process_leaves(ctx):
     move_late_in_the_wait(ctx, "native", ctx.stage.node().address)
+
+
+def case_time_outs_go_on_when_their_process_changes_its_supervisor(ctx):
+    script = Script(ctx)
+    cluster_of_two(ctx, script)
+    job = script.start("run", "--lock", ctx.guest("waits_for_its_time"), TIME_OUT_MS, LATENESS_MS)
+    script.says(job, r"\S")
+    ctx.expect(not has_output(job, TIME_OUT_MS / 2000), "the waits ended before the migration")
+    script.call("migrate", job.pid, "beta")
+    expect_time_outs(ctx, job)
 
 
 def case_time_outs_go_on_when_their_process_comes_home(ctx):

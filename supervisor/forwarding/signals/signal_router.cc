@@ -102,7 +102,7 @@ void resume_behind(DeputyThread& t, const siginfo_t& info, bool node_is_silent) 
     constexpr unsigned kMany = 16;
     bool merges = info.si_signo < kFirstRealTime || info.si_code == SI_TIMER;
     bool calls = t.call.is_posted();
-    t.parked = merges && !calls && t.process->signals_on_their_way > kMany && !(node_is_silent && is_to_end_or_stop(t));
+    t.parked = merges && !calls && t.process->signals_in_flight.count() > kMany && !(node_is_silent && is_to_end_or_stop(t));
     if (t.parked) return;
     uint64_t bit = uint64_t{1} << (info.si_signo - 1), mask = 0;
     t.signals_met += calls;
@@ -314,7 +314,7 @@ void SignalRouter::deliver_to_guest(Thread& t, const siginfo_t& info) {
     mappings_.tell_shared();
     link_.send(FrameType::signal, 0, SignalFrame{t.process->pid, t.tid, info});
     // Its answer tells that the node has the signal; what the guest calls until then doesn't know of it (see on_call).
-    t.process->signals_on_their_way++;
+    t.process->signals_in_flight.add(info.si_signo);
     link_.send(FrameType::ping, 0, KillFrame{t.process->pid});
     session_.silence().expect_answer();
 }
@@ -390,8 +390,8 @@ void SignalRouter::on_signal_arrived(View body) {
     auto about = decode<KillFrame>(body);
     if (!about) return session_.link_lost(about.error());
     auto p = table_.process(about->pid);
-    if (!p || !p->signals_on_their_way) return;
-    p->signals_on_their_way--;
+    if (!p || !p->signals_in_flight.count()) return;
+    p->signals_in_flight.confirm_one();
     for (auto& [tid, t] : p->threads) unpark(*t);
 }
 

@@ -12,6 +12,7 @@
 
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
+#include "loader/os/task_status.h"
 #include "protocol/base/clocks.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/recorder/precondition.h"
@@ -213,8 +214,12 @@ CallVerdict SyscallServer::match_earlier_call(IncomingCall& call) {
 // holds for one that would block the signal, which would then be pending where home cannot see it.
 CallVerdict SyscallServer::yield_to_signals(IncomingCall& call) {
     auto& [t, head, from, body, reads_file] = call;
-    if (t.process->signals_on_their_way && misses_signals(head) &&
-        sink_of_long_write(t, head.nr, head.args, body.size()) != Sink::file) {
+    if (const auto& signals = t.process->signals_in_flight; signals.count() && misses_signals(head)) {
+        const auto sink = sink_of_long_write(t, head.nr, head.args, body.size());
+        // The node shortens a write that is overtaken again and again, which only a handler in its thread may do.
+        const bool is_deaf = sink == Sink::stream && t.call.is_idle() &&
+                             signals.are_all_in(TaskStatus(t.tid).mask("SigBlk") & ~t.blocked_for_call);
+        if (sink == Sink::file || is_deaf) return verdict::Pass{};
         answer_not_begun(t, head, from, body);
         return verdict::Taken{};
     }

@@ -21,6 +21,8 @@ HandedThread pack_thread(DeputyThread& t, uint64_t site) {
         handed.write_total = t.long_write->total, handed.write_done = t.long_write->done;
     }
     park(std::span(&handed.parked, 1));
+    if (site)
+        mark_wait_for_handover(handed.parked.registers, t.tid, handed.sleep.has_value(), [&] { return slept(t); });
     return handed;
 }
 

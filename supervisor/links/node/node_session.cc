@@ -79,7 +79,7 @@ SilenceWatch::Interest NodeSession::interest_in_node() const {
         if (p.departure && p.departure->stands_for_node()) return true;
         return p.state.has_guest() &&
                (p.state.is_held_at_exec() || p.state.is_kill_sent() || p.state.is_core_signal_sent() ||
-                p.state.holds_threads() || p.signals_on_their_way);
+                p.state.holds_threads() || p.signals_in_flight.count());
     };
     if (broken_ || std::ranges::any_of(table_.processes(), is_signalled)) return urgent;
     if (hooks_.can_recover()) return occasional;
@@ -162,7 +162,7 @@ void NodeSession::link_lost(const Error& why) {
     go_down(fmt::format("lost the link to node {}: {}", setup_.node_name, why.what));
 }
 
-// The node takes up more than it may (job_limits.h). There may be thousands of processes by now: it is said once.
+// The node takes up more than it may (JobLimits). There may be thousands of processes by now: it is said once.
 void NodeSession::too_much(std::string_view limit, uint64_t most, std::string_view what) {
     if (link_up_) report_.say(fmt::format("node {} asks for too much: more than {} {} (--limit {}=N allows it more)", setup_.node_name, most, what, limit));
     go_down("");

@@ -74,7 +74,7 @@ bool Recovery::begin(Process& p, std::string what, std::string loss) {
     p.state.begin_recovery();
     guest->deferred.clear();
     guest->epoch->output = {};
-    p.signals_on_their_way = 0;
+    p.signals_in_flight = {};
     if (p.homecoming) p.homecoming->all_here = false;  // It must not commit without what has just been dropped.
     for (auto& [tid, t] : p.threads) unpark(*t);
     rollbacks_[p.pid] = {.what = std::move(what), .loss = std::move(loss)};

@@ -6,6 +6,7 @@
 #include "loader/pages/family.h"
 #include "protocol/base/clocks.h"
 #include "protocol/base/present.h"
+#include "protocol/cluster/wrong_supervisor.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"
 #include "supervisor/links/control/control.h"
@@ -351,8 +352,8 @@ void Checkpointer::join(MigrationRegistry& registry) {
     };
     auto forget = [this](Process& p, ProgramEnd end) {
         if (attempts_.contains(p.pid)) close(p.pid);
-        answer(p.pid, {.step = MovedFrame::Step::failed,
-                       .text = end == ProgramEnd::exec ? "it has executed another program" : "it has ended"});
+        const char* why = end == ProgramEnd::exec ? "it has executed another program" : "it has ended";
+        answer(p.pid, {.step = MovedFrame::Step::failed, .text = p.state.is_handing_over() ? kChangesSupervisor : why});
     };
     auto quiesce = [this](Process& p, const MigrationState&) {
         if (is_busy_with(p.pid) && !stops(p.pid)) give_up(p, "it has begun to move");

@@ -468,7 +468,7 @@ void IncomingMigration::memory_is_whole(Process& p) {
     h.state.advance(MigrationPhase::releasing);
     p.is_now(false, h.reason);
     p.moves++;
-    p.signals_on_their_way = 0;
+    p.signals_in_flight = {};
     p.borrowed = std::move(h.borrowed);
     if (!p.borrowed && !h.is_recovery) old_copies_.end_what_is_left(p);
     auto pid = p.pid;

@@ -88,13 +88,11 @@ std::optional<Asleep> asleep(HomeTid tid) { return may_count_time(tid) ? time_as
 
 std::optional<nanoseconds> left_of_sleep(const std::optional<SleepsHere>& sleep, user_regs_struct& r, steady_clock::time_point at) {
     if (!sleep || static_cast<int64_t>(r.orig_rax) < 0 || r.rsp != sleep->stack) return std::nullopt;
-    bool in_call = static_cast<int64_t>(r.rax) == -abi::kErestartBlock && r.rip == sleep->code;
+    // It may have been woken, and be in its next wait at the same place.
+    bool in_call = static_cast<int64_t>(r.rax) == -abi::kErestartBlock && r.rip == sleep->code && r.orig_rax == SYS_restart_syscall;
     bool in_front = r.rax == SYS_restart_syscall && r.rip + 2 == sleep->code;
     auto left = sleep->until - at;
-    if (sleep->nr == SYS_futex) {                  // It may have been woken, and be in its next wait at the same place.
-        in_call = in_call && r.orig_rax == SYS_restart_syscall;
-        left = std::max<nanoseconds>(left, nanoseconds(1));
-    }
+    if (sleep->nr == SYS_futex) left = std::max<nanoseconds>(left, nanoseconds(1));
     if ((!in_call && !in_front) || left.count() <= 0) return std::nullopt;
     r.orig_rax = sleep->nr;
     return left;
@@ -177,6 +175,13 @@ std::optional<LeftAsleep> sleep_of(HomeTid tid, const std::optional<SleepsHere>&
     if (!put_in_front_of_call(s, memory, waited) || !s.sleep_ns) return std::nullopt;
     auto until = now.time_since_epoch() + left.value_or(nanoseconds(s.sleep_ns));
     return LeftAsleep{tid, s.regs.rsp, s.regs.rip + 2, s.regs.rax, static_cast<uint64_t>(nanoseconds(until).count())};
+}
+
+// The next supervisor cannot ask the scheduler when a poll began, and must tell a known sleep from a later one.
+void mark_wait_for_handover(user_regs_struct& r, HomeTid tid, bool is_known_sleep, const Waited& waited) {
+    TraceeMemory memory(tid);
+    if (ThreadState s{.tid = tid, .regs = r}; put_in_front_of_call(s, memory, waited).value_or(0) && s.regs.rax == SYS_poll) r.rdx = s.regs.rdx;
+    if (is_known_sleep && static_cast<int64_t>(r.rax) == -abi::kErestartBlock) r.orig_rax = SYS_restart_syscall;
 }
 
 // One that has been resumed is a restart_syscall(2), and a later one at the same place isn't. It may be on its way there.

@@ -50,6 +50,7 @@ Result<uint16_t> put_in_front_of_call(ThreadState&, GuestMemory&, const Waited&)
 // Of a stopped thread that is to go on right there, untraced: the relative sleep that it is in, if any. And for its next tracer, if it
 // is in that one still.
 std::optional<LeftAsleep> sleep_of(HomeTid, const std::optional<SleepsHere>&, const Waited&);
+void mark_wait_for_handover(user_regs_struct&, HomeTid, bool is_known_sleep, const Waited&);
 std::optional<SleepsHere> if_still_in(const LeftAsleep&);
 // Remembers the end of a futex wait that is interrupted for the first time, because from then on only the kernel knows it.
 void note_futex_wait(const user_regs_struct&, GuestMemory&, const Waited&, std::optional<SleepsHere>&);

@@ -22,6 +22,7 @@
 #include "supervisor/base/counters/remote_usage.h"
 #include "supervisor/process/parasite/slots.h"
 #include "supervisor/process/blocked_calls/time_outs.h"
+#include "supervisor/process/state/signals_in_flight.h"
 #include "supervisor/process/state/told_calls.h"
 #include <sys/stat.h>
 #include <sys/user.h>
@@ -99,7 +100,7 @@ struct DeputyProcess {
     CpuNeeds cpu_needs;
     Steering steering;
     bool keeps_its_node = false;              // its next program: see kKeepsItsNode
-    unsigned signals_on_their_way = 0;        // sent to the guest; the node hasn't yet said that it has them
+    SignalsInFlight signals_in_flight;
     std::chrono::steady_clock::time_point signalled_at;        // last, any thread of it: see was_woken_in_vain
     bool has_stub = false;              // the node has been told to expect it, and keeps a process for it until it arrives
     bool stopped = false;                     // by job control: nothing is run for it (F5)
