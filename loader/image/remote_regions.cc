@@ -5,6 +5,7 @@
 #include <sys/syscall.h>
 
 #include "protocol/base/kernel_abi.h"
+#include "protocol/syscalls/guest_memory.h"
 
 namespace omx {
 

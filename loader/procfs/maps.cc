@@ -93,19 +93,15 @@ uint32_t key_of(std::string_view fields) {
     return key % 16;
 }
 
-// The fields are of a fixed width, as a rule: so the flags are where they were the last time.
-size_t find_flags(std::string_view fields, size_t& last_time) {
-    if (!fields.substr(std::min(last_time, fields.size())).starts_with(kFlags)) last_time = fields.find(kFlags);
-    return std::min(last_time, fields.size());
-}
+}  // namespace
 
-Status add_entries(std::string_view text, std::vector<MapsEntry>& entries) {
-    for (size_t flags_at = 0; !text.empty();) {
+Status parse_smaps(std::string_view text, std::vector<MapsEntry>& entries) {
+    while (!text.empty()) {
         size_t end = text.find('\n');
         std::string_view line = text.substr(0, end);
         MapsEntry e{};
         if (!line.starts_with(kFlags) && parse_line(line, e)) {
-            end = line.size() + find_flags(text.substr(line.size()), flags_at) - 1;
+            end = std::min(text.find(kFlags, line.size()), text.size()) - 1;
             e.traits = key_of(text.substr(0, end)) * trait::first_of_key;
             entries.push_back(std::move(e));
         } else if (entries.empty()) {
@@ -118,16 +114,8 @@ Status add_entries(std::string_view text, std::vector<MapsEntry>& entries) {
     return {};
 }
 
-}  // namespace
-
 bool MapsEntry::is_kernels_data() const {
     return path == "[vvar]" || path == "[vvar_vclock]" || path == "[vsyscall]" || path == "[uprobes]";
-}
-
-Result<std::vector<MapsEntry>> parse_smaps(std::string_view text) {
-    std::vector<MapsEntry> entries;
-    OMX_TRY(add_entries(text, entries));
-    return entries;
 }
 
 namespace {
@@ -178,7 +166,7 @@ Result<std::vector<MapsEntry>> read_smaps(const ProcDir& process) {
         if (entries.size() > kMany) entries.reserve(kMostAsARule);  // pages that aren't used cost nothing, to move ten thousand does
         std::string_view text(buffer.data(), used);
         auto end = n == 0 ? used : text.find('\n', std::min(text.rfind(kFlags), used)) + 1;    // of the last whole one
-        OMX_TRY(add_entries(text.substr(0, end), entries));
+        OMX_TRY(parse_smaps(text.substr(0, end), entries));
         if (n == 0 && !may_have_guards(entries)) return entries;
         if (n == 0) {
             // No mapping shows the pages of MADV_GUARD_INSTALL, and before Linux 6.16 this scan does not either.

@@ -42,7 +42,7 @@ struct MapsEntry {
 };
 Result<std::vector<MapsEntry>> parse_maps(std::string_view text);
 // /proc/PID/smaps: the same lines, each with fields behind it.
-Result<std::vector<MapsEntry>> parse_smaps(std::string_view text);
+Status parse_smaps(std::string_view text, std::vector<MapsEntry>& entries);
 // Of a task of this machine, now; none if it has ended.
 std::vector<MapsEntry> maps_of(HomeTid);
 // The kernel shows none by the number of a main thread that has ended before the others.

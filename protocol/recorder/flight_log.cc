@@ -15,6 +15,7 @@
 #include "protocol/migration/migration_state.h"
 #include "protocol/migration/process_activity.h"
 #include "protocol/syscalls/table.h"
+#include "protocol/wire/frame_type.h"
 
 namespace omx {
 

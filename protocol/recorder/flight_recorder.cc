@@ -9,6 +9,7 @@
 #include <new>
 
 #include "protocol/base/clocks.h"
+#include "protocol/wire/frame_type.h"
 
 namespace omx {
 

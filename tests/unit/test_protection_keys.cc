@@ -22,11 +22,12 @@ std::vector<uint64_t> arguments(const SystemCalls& calls, uint32_t nr, size_t wh
 }  // namespace
 
 TEST_CASE("protection keys: a memory map tells each mapping's") {
-    auto maps = parse_smaps("1000-2000 rw-p 00000000 00:00 0 \nSize:  4 kB\nProtectionKey:        15\nVmFlags: rd wr mw dc \n"
-                            "2000-3000 rw-p 00000000 00:00 0 \nSize:  4 kB\nProtectionKey:         0\nVmFlags: rd wr mw \n");
-    REQUIRE(maps);
-    CHECK((*maps)[0].traits == (15 * trait::first_of_key | trait::dont_fork));
-    CHECK((*maps)[1].traits == 0);
+    std::vector<MapsEntry> maps;
+    auto parsed = parse_smaps("1000-2000 rw-p 00000000 00:00 0 \nSize:  4 kB\nProtectionKey:        15\nVmFlags: rd wr mw dc \n"
+                            "2000-3000 rw-p 00000000 00:00 0 \nSize:  4 kB\nProtectionKey:         0\nVmFlags: rd wr mw \n", maps);
+    REQUIRE(parsed);
+    CHECK(maps[0].traits == (15 * trait::first_of_key | trait::dont_fork));
+    CHECK(maps[1].traits == 0);
 }
 
 TEST_CASE("protection keys: those that were refused only for the address are the process's") {

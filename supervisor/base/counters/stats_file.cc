@@ -9,6 +9,7 @@
 #include <thread>
 
 #include "loader/os/cpu_usage.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/base/words.h"
 

@@ -4,8 +4,9 @@
 #pragma once
 #include <string>
 
+#include "policy/rules/policy.h"
 #include "protocol/transport/link.h"
-#include "supervisor/base/options/job_rules.h"
+#include "supervisor/base/options/steering.h"
 
 namespace omx {
 
@@ -16,6 +17,13 @@ struct JobLimits {
     uint64_t deputies = 16384;          // processes and threads of the job at once
     uint64_t files = 4096;              // files named to the node and not yet done with; pieces of them asked for
     uint64_t queue_bytes = 1ull << 30;  // answers that the node doesn't take; calls that can't be begun yet
+};
+
+// The rules that a supervisor passes on to the next one of its job.
+struct JobRules {
+    Policy policy;      // The last good one.
+    Patterns nodes;     // Of --nodes. Empty: the balancer may use all.
+    Steering steering;  // Of the command, and of a process whose parent is not known any more.
 };
 
 // Of --save-to. It belongs to one job, and does not follow a process into another.

@@ -7,6 +7,7 @@
 
 #include "loader/os/local_files.h"
 #include "loader/os/task_stat.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/detached_thread.h"
 #include "protocol/base/text.h"
 #include "supervisor/base/slow_io/caller_stderr.h"

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "loader/os/call_registers.h"
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/checkpoints/effects/call_classes.h"
 

@@ -1,4 +1,5 @@
 // `omxsup cluster logs`.
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/stderr.h"
 #include "protocol/cluster/system_service.h"
 #include "remote/daemon/admin/log_file.h"

@@ -33,7 +33,7 @@
 #include "supervisor/saving/file/save_claim.h"
 #include "supervisor/saving/file/save_writer.h"
 #include "supervisor/links/ssh/tunnel.h"
-#include "supervisor/programs/wide/cpus_variable.h"
+#include "supervisor/programs/wide/wide_programs.h"
 
 namespace omx {
 

@@ -15,6 +15,7 @@
 #include "loader/os/memory_left.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/stderr.h"
+#include "protocol/base/unix_socket.h"
 #include "supervisor/cli/jobs/running_jobs.h"
 #include "supervisor/cli/run/run.h"
 #include "supervisor/cli/saving/restore_warnings.h"

@@ -7,6 +7,7 @@
 
 #include <algorithm>
 
+#include "loader/os/local_files.h"
 #include "supervisor/process/open_files/file_writers.h"
 
 namespace omx {

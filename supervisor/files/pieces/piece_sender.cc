@@ -5,6 +5,7 @@
 #include "loader/dump/capture.h"
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/base/os/cache_directory.h"
+#include "supervisor/base/slow_io/served_file.h"
 #include "supervisor/files/contents/file_server.h"
 #include "supervisor/files/delegation/delegation_server.h"
 #include "supervisor/links/node/node_session.h"

@@ -13,7 +13,7 @@ namespace omx {
 
 // What makes a deputy of a captured process: all its memory goes, but for the blob's places, the vDSO (it costs
 // nothing) and the stack mapping, of which the pages that `ps` shows, arguments and environment, stay. Big mappings go
-// in pieces, and so do thousands side by side: that takes long, and its guest may call meanwhile (go_on_emptying).
+// in pieces: that takes long, and its guest may call meanwhile (go_on_emptying).
 std::vector<SlotOp> emptying(std::vector<AddressRange> keep, const Image& image) {
     constexpr uint64_t page = OMX_PAGE, top = 0x7ffffffff000;
     keep.push_back({OMX_BLOB_BASE, OMX_BLOB_BASE + OMX_BLOB_BYTES});
@@ -36,18 +36,6 @@ std::vector<SlotOp> emptying(std::vector<AddressRange> keep, const Image& image)
         if (r.kind == RegionKind::stack || !r.prot || r.end - r.start <= kPiece) continue;
         uint64_t piece = kPiece * (1 + (r.end - r.start) / kPiece / kMostPieces);
         for (uint64_t at = r.start; at < r.end; at += piece) ops.push_back(op(SYS_munmap, {at, std::min(piece, r.end - at)}));
-    }
-    constexpr int kMany = 1000;                        // likewise
-    AddressRange many{};
-    int count = 0;
-    for (auto& r : image.regions) {
-        auto has_part = [&](auto& k) { return k.start < r.end && r.start < k.end; };
-        if (std::ranges::any_of(keep, has_part)) continue;
-        if (r.start != many.end) many = {r.start, r.start}, count = 0;
-        many.end = r.end;
-        if (++count < kMany) continue;
-        ops.push_back(op(SYS_munmap, {many.start, many.end - many.start}));
-        many.start = many.end, count = 0;
     }
     std::ranges::sort(keep, {}, &AddressRange::start);
     uint64_t from = 0x10000;

@@ -1,4 +1,5 @@
 #include "supervisor/process/state/permission.h"
+#include "protocol/cluster/wrong_supervisor.h"
 
 #include <utility>
 

@@ -1,4 +1,5 @@
 #include "supervisor/process/tripwires/announced_calls.h"
+#include "loader/os/call_registers.h"
 
 #include <sys/syscall.h>
 

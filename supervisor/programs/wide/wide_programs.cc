@@ -12,7 +12,6 @@
 #include "supervisor/base/os/raised_limit.h"
 #include "supervisor/links/group/supervisor_group.h"
 #include "supervisor/process/records/departure.h"
-#include "supervisor/programs/wide/cpus_variable.h"
 #include "supervisor/programs/wide/widening.h"
 
 namespace omx {

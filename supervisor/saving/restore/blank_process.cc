@@ -8,6 +8,7 @@
 #include "loader/image/image_check.h"
 #include "loader/procfs/core_limit.h"
 #include "loader/tracing/tracee.h"
+#include "protocol/base/descriptor_io.h"
 #include "protocol/base/masks.h"
 #include "protocol/base/unique_fd.h"
 
