@@ -1,9 +1,11 @@
 #include "supervisor/process/tripwires/announced_calls.h"
-#include "loader/os/call_registers.h"
 
 #include <sys/syscall.h>
 
 #include <algorithm>
+#include <cerrno>
+
+#include "loader/os/call_registers.h"
 
 namespace omx {
 
