@@ -36,6 +36,11 @@ void ProgramHistory::forget_memory(const std::string& key) {
         for (auto& run : program->second.runs) run.memory_bytes = 0;
 }
 
+void ProgramHistory::forget_all_with(const std::string& prefix) {
+    auto program = programs_.lower_bound(prefix);
+    while (program != programs_.end() && program->first.starts_with(prefix)) program = programs_.erase(program);
+}
+
 void ProgramHistory::guess(const std::string& key, const ProgramRun& run) {
     if (programs_.contains(key)) return;
     auto& program = touch(key);

@@ -15,6 +15,7 @@ public:
     void record(const std::string& key, const ProgramRun&);
     // Only later runs say how much memory it needs.
     void forget_memory(const std::string& key);
+    void forget_all_with(const std::string& prefix);
     // For a task that still runs. It counts only until one has ended.
     void guess(const std::string& key, const ProgramRun&);
     // Empty if nothing is known.

@@ -179,7 +179,7 @@ TaskQueue::Decision TaskQueue::decide(const Job& job, const Waiting& task, std::
     if (plan.target != kHomeSite) return decision;
 
     verdict.bottleneck = fits_home ? bottleneck_of(plan.assessment.reason, sites) : Bottleneck::memory;
-    verdict.reason = describe(plan.assessment.reason);
+    verdict.reason = request.rules.stays.empty() ? describe(plan.assessment.reason) : request.rules.stays;
     if (job.waiting.size() > kMaxWaiting) return decision;
     if (fits_home) {
         double moved = std::max(std::min(task.since, rivals.last_start), job.last_end);

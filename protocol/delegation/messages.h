@@ -77,10 +77,12 @@ struct DirectBytes {
     int64_t bytes = 0;
 };
 
-struct WantPipe {
+// Asks home to search for the other descriptors of a pipe or an open file. It answers with PipeOffer or Confined, or
+// not at all.
+struct WantHolders {
     HomeTid tid;
     int32_t fd = 0;
-    int64_t asked = 0;  // The node's time, which comes back with the offer.
+    int64_t asked = 0;  // The node's time, which comes back with the answer.
 };
 
 // To home, for a reader that waits there. From home, all that the pipe held at a TakePipe.
@@ -100,7 +102,7 @@ struct ReturnPipe {
 };
 
 using FromNode = std::variant<Want, Write, StreamWrite, Seek, SetAttributes, Fetch, WaitNotice, Renewal, Return,
-                              WantPipe, PipeData, TakePipe, ReturnPipe, DirectBytes>;
+                              WantHolders, PipeData, TakePipe, ReturnPipe, DirectBytes>;
 
 // ---- from home ----
 
@@ -168,6 +170,14 @@ struct RecallPipe {
     Id id = 0;
 };
 
-using FromHome = std::variant<Grant, Data, Written, Credit, Recall, Renewal, PipeOffer, PipeData, RecallPipe>;
+// With Feature::found_files: no other descriptor refers to this open file, which is regular.
+struct Confined {
+    HomeTid tid;
+    int32_t fd = 0;
+    int64_t asked = 0;
+    int32_t flags = 0;
+};
+
+using FromHome = std::variant<Grant, Data, Written, Credit, Recall, Renewal, PipeOffer, PipeData, RecallPipe, Confined>;
 
 }  // namespace omx::delegation

@@ -75,8 +75,8 @@ inline constexpr Row process_rows[] = {
     row(160, "setrlimit", forward, {num, limit_in}),
     row(302, "prlimit64", forward, {pid, num, limit_in, limit_out}),
     // To what home says of CPU time the worker adds the node's part: remote/base/cpu_time.cc.
-    row(98, "getrusage", forward, {num, out(bytes(144))}).keeping_fds(),
-    row(100, "times", forward, {out(bytes(32))}),
+    row(98, "getrusage", cached, {num, out(bytes(144))}).because(cpu_time).keeping_fds(),
+    row(100, "times", cached, {out(bytes(32))}).because(cpu_time).keeping_fds(),
 
     // Scheduling: recorded at home.
     row(140, "getpriority", forward, {num, pid}),

@@ -25,6 +25,7 @@ enum class Feature : uint32_t {
     compression = 1 << 15,
     containers = 1 << 19,
     open_notes = 1 << 20,
+    found_files = 1 << 24,
     has_limits = 1 << 17,  // The node's hello ends with its hard limits. It is not in all().
     // Nor are these, with which a node turns a shortcut off so that its gain can be measured.
     no_pins = 1 << 21,
@@ -35,7 +36,7 @@ enum class Feature : uint32_t {
 struct Features {
     uint32_t bits = 0;
     // Bits 8, 9, 16 and 18 mean nothing to us, but release 0.4.0 does without mechanisms if its peer lacks them.
-    static constexpr Features all() { return {8191 | 7 << 14 | 7 << 18}; }
+    static constexpr Features all() { return {8191 | 7 << 14 | 7 << 18 | 1 << 24}; }
     [[nodiscard]] constexpr bool has(Feature one) const { return bits & static_cast<uint32_t>(one); }
     constexpr void add(Feature one) { bits |= static_cast<uint32_t>(one); }
     constexpr void remove(Feature one) { bits &= ~static_cast<uint32_t>(one); }

@@ -1,6 +1,7 @@
 // CPU time that guests have used on this machine, as its kernel counts it. A program's CPU time is this and what its
 // deputy has used at home; the worker adds the two where a guest asks (cpu_time.cc) or has set a timer (cpu_timers.cc).
 #pragma once
+#include "remote/base/home_usage.h"
 #include "loader/image/cpu_timers.h"
 #include "protocol/syscalls/guest_memory.h"
 #include "protocol/syscalls/table.h"
@@ -49,9 +50,8 @@ struct CpuAccount {
     uint64_t restoring_ns = 0;       // not the program's own: stub, image
     uint64_t restoring_since = 0;
     ToldCpuTime told;
-    // The process's clock at home when it last said so, and how many calls it had made there by then.
-    uint64_t home_ns = 0, home_at_call = 0;
-    uint64_t calls = 0;
+    uint64_t home_ns = 0;            // The process's clock at home when it last said so.
+    HomeUsage at_home;
     uint32_t traps = 0;              // All calls that have reached the worker. It wraps around.
 };
 

@@ -126,7 +126,7 @@ TEST_CASE("the frames of version 31 are as they were recorded") {
     frames.check_bytes("delegation-from-node",
                        body_of<FromNode>({Want{kTid, 1, true, false, true, false, true, false, 2}, Write{1, 2, kData},
                                           StreamWrite{1, kTid, kData}, Seek{1, -2}, SetAttributes{1, 2, {3, 4, 5, 6}},
-                                          Fetch{1, 2, 3}, WaitNotice{1}, Renewal(), Return{1}, WantPipe{kTid, 1, 2},
+                                          Fetch{1, 2, 3}, WaitNotice{1}, Renewal(), Return{1}, WantHolders{kTid, 1, 2},
                                           PipeData{1, kData}, TakePipe{1}, ReturnPipe{1, true, kData}}));
     Terms terms{Kind::stream, 1, 2, true, false, true, false, true, false, 3, 4, 5, 6};
     frames.check_bytes(

@@ -392,8 +392,9 @@ void Delegations::ask(Thread& t) {
     bool reads_on = call.nr == SYS_read || call.nr == SYS_readv;
     auto weight = static_cast<unsigned>(std::clamp<uint64_t>(call.args[2] / kBytesOfOneCall, 1, kMaxWeight));
     want.is_exclusive = p.descriptors->is_sole(fd);
-    if (reads_on && !want.is_exclusive && history.scans.is_due(weight) && features.has(Feature::local_pipes))
-        outbox_.add(WantPipe{t.tid, fd, Clock::now().time_since_epoch().count()});
+    const bool may_find = features.has(Feature::found_files) || (reads_on && features.has(Feature::local_pipes));
+    if ((reads_on || call.nr == SYS_lseek) && !want.is_exclusive && may_find && history.scans.is_due(weight))
+        outbox_.add(WantHolders{t.tid, fd, Clock::now().time_since_epoch().count()});
     if (call.nr == SYS_pread64)
         reads_on = std::exchange(history.next_offset, call.args[3] + call.args[2]) == call.args[3] && call.args[3];
     if (!history.asks.is_due() || call.args[2] > kMaxTransferBytes) return;
@@ -507,6 +508,20 @@ void Delegations::take(const Recall& recall) {
     tables_[held->pid].changed = Clock::now();
     give_back(recall.id);
     outbox_.send_now();
+}
+
+// Only the process itself can share the file from now on, and the node sees that.
+void Delegations::take(const Confined& found) {
+    const auto* t = guests_.thread(found.tid);
+    if (!t || found.fd < 0 || !may_delegate_to(*t->process)) return;
+    auto& p = *t->process;
+    hooks_.end_loans(p.pid);
+    auto& table = tables_[p.pid];
+    CallsInFlight crossing;
+    crossing.add(guests_, p, found.fd, t);
+    if (crossing.others || table.changed.time_since_epoch().count() >= found.asked) return;
+    p.descriptors->confine(found.fd, found.flags);
+    table.descriptors[found.fd].asks = Backoff(1);
 }
 
 void Delegations::take(const PipeOffer& offer) {

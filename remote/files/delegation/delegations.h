@@ -104,6 +104,7 @@ private:
     void take(const delegation::Credit&);
     void take(const delegation::Recall&);
     void take(const delegation::Renewal&) { freshness_.on_renewal(), retry_all(); }
+    void take(const delegation::Confined&);
     void take(const delegation::PipeOffer&);
     void take(const delegation::PipeData& data) { pipes_.on_data(data); }
     void take(const delegation::RecallPipe& recall) { pipes_.give_back(recall.id); }

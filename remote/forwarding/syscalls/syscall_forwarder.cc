@@ -195,12 +195,8 @@ void SyscallForwarder::begin_life_call(Thread& t, uint64_t notification, uint32_
 
 bool SyscallForwarder::answered_here(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto result = timekeeper_.told_time(t, nr, args);
-    if (result) {
-    } else if (nr == SYS_clock_gettime) {
-        if (timekeeper_.knows_cpu_clock(t, args, GuestAddr(args[1]))) result = 0;
-    } else {
-        result = timekeeper_.cpu_timer_call(t, nr, args);
-    }
+    if (!result && HomeUsage::is_question(nr, args)) result = timekeeper_.answer_usage(t, nr, args);
+    else if (!result && nr != SYS_clock_gettime) result = timekeeper_.cpu_timer_call(t, nr, args);
     if (result) t.process->listener->answer(notification, *result);
     return result.has_value();
 }
@@ -235,7 +231,6 @@ bool SyscallForwarder::forward(Thread& t, uint64_t notification, uint32_t nr, co
     const uint64_t id = ++last_call_ << 32 | static_cast<uint32_t>(t.tid.value);
     t.call.send({.id = id, .notification = notification, .nr = nr, .both = both, .args = args,
                  .since = std::chrono::steady_clock::now()});
-    if (nr != SYS_clock_gettime) t.process->cpu.calls++;
     t.wanted_limit = wanted_limit(t, nr, args);
     delegations_.ask(t);
     link_.give(FrameType::call, id, scratch_);
@@ -249,6 +244,7 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     // A stopped thread's memory can be written, a dead one's can't, and its number isn't given to another before we
     // have reaped it: no check of the notification's id is needed before writing.
     GuestCall call = t->call.current();
+    if (!HomeUsage::is_question(call.nr, call.args)) t->process->cpu.at_home.outdate();
     journals_.before_call(*t, call.nr, call.args);
     auto& memory = t->process->memory;
     memory.through(t->tid);
@@ -256,6 +252,8 @@ void SyscallForwarder::on_reply(uint64_t id, View body) {
     auto reply = apply_reply(body, call.nr, call.args, call.both ? static_cast<GuestMemory&>(unwritten) : memory);
     if (!reply) return session_.link_ended(reply.error());
     OMX_DEBUG("{}: {} = {} (restart {})", t->tid.value, call_name(call.nr), reply->head.result, reply->head.restart);
+    if (call.nr == SYS_times && reply->head.result >= 0 && !reply->head.restart)
+        reply->head.result = t->process->cpu.at_home.steady_ticks(reply->head.result);
     busy_polls_.on_reply(*t, reply->head);
     t->process->knows = guests_.moments().now();
     if (!reply->head.restart) t->told = 0;
@@ -304,7 +302,7 @@ void SyscallForwarder::after_call(Thread& t, const GuestCall& call, int64_t resu
         case SYS_rt_sigtimedwait: return timekeeper_.note_timer_call(t, call.nr, call.args);
         case SYS_timer_gettime: return timekeeper_.correct_time_left(t, call.args);
         case SYS_setrlimit: case SYS_prlimit64: return mappings_.follow_limit(t, call);
-        default: return timekeeper_.add_cpu_time(t, call, result);
+        default: return timekeeper_.on_home_answer(t, call, result);
     }
 }
 

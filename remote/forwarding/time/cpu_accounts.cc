@@ -26,17 +26,17 @@ void restoring_ends(GuestProcess& p) {
     p.cpu.restoring_ns += read_cpu_clock({p.pid, HomeTid()}, 0).value_or(0) - p.cpu.restoring_since;
 }
 
-// The deputy uses CPU time when it makes calls. As long as it has made none, home's part is what it was.
-bool Timekeeper::knows_cpu_clock(Thread& t, const CallArgs& args, GuestAddr to) {
+std::optional<int64_t> Timekeeper::answer_usage(Thread& t, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
-    auto clock = guests_.clock_meant_by(t, static_cast<int32_t>(args[0]));
-    bool known = clock && !clock->tid.value && clock->pid == p.pid && p.cpu.home_ns && p.cpu.home_at_call == p.cpu.calls
-                 && clock->counts == CpuClock::Counts::precise;
-    auto here = known ? used_here(*clock) : std::nullopt;
-    if (!here) return false;
-    auto time = as_timespec(p.cpu.home_ns + *here);
     p.memory.through(t.tid);
-    return p.memory.write(to, object_bytes(time)) == sizeof time;
+    const auto result = p.cpu.at_home.repeat(t.tid, nr, args, p.memory);
+    if (result) add_cpu_time(t, {.nr = nr, .args = args}, *result);
+    return result;
+}
+
+void Timekeeper::on_home_answer(Thread& t, const GuestCall& call, int64_t result) {
+    t.process->cpu.at_home.remember(t.tid, call.nr, call.args, result, call.since, t.process->memory);
+    add_cpu_time(t, call, result);
 }
 
 // Home's answer is in the guest's memory; the node's part is added there.
@@ -69,7 +69,7 @@ void Timekeeper::add_to_clock(Thread& t, const CallArgs& args) {
     change_in<timespec>(p.memory, args[1], [&](timespec& time) {
         auto at_home = static_cast<uint64_t>(in_ns(time));
         if (auto whose = clock->tid.value ? guests_.thread(clock->tid) : nullptr) whose->home_cpu_ns = at_home;
-        if (clock->pid == p.pid && !clock->tid.value) p.cpu.home_ns = at_home, p.cpu.home_at_call = p.cpu.calls;
+        if (clock->pid == p.pid && !clock->tid.value) p.cpu.home_ns = at_home;
         if (here) time = as_timespec(at_home + *here);
     });
 }

@@ -31,8 +31,10 @@ public:
     void correct_time_left(Thread&, const CallArgs&);
     std::optional<int64_t> told_time(Thread&, uint32_t nr, const CallArgs&);
     void take_up_earlier_use(Process&);
-    bool knows_cpu_clock(Thread&, const CallArgs&, GuestAddr to);
-    void add_cpu_time(Thread&, const GuestCall&, int64_t result);
+    // For a question of HomeUsage. Nothing if it has to be forwarded.
+    std::optional<int64_t> answer_usage(Thread&, uint32_t nr, const CallArgs&);
+    // For any call that has succeeded at home.
+    void on_home_answer(Thread&, const GuestCall&, int64_t result);
     const EndedUse& keep_use_of_ended(const Process&, const rusage&);
     void on_used(const UsedFrame&);
     void tell_use(Process&);
@@ -49,6 +51,7 @@ private:
     std::optional<timespec> for_this_kernel(Thread&, clockid_t, const timespec&);
     uint64_t restoring_ns(const CpuClock&);
     std::optional<uint64_t> used_here(const CpuClock&);
+    void add_cpu_time(Thread&, const GuestCall&, int64_t result);
     void add_to_clock(Thread&, const CallArgs&);
     void add_use_of_child(Process& parent, const EndedChild&);
     void keep_cpu_timer(Thread&, const CallArgs&);

@@ -63,6 +63,15 @@ void DescriptorTable::put(int fd, Descriptor descriptor) {
     used_.insert_or_assign(fd, std::move(descriptor));
 }
 
+void DescriptorTable::confine(int fd, int flags) {
+    if (!find(fd)) put(fd, {});
+    auto& file = find(fd)->file;
+    if (!file) file = std::make_shared<OpenFile>();
+    file->type = S_IFREG;
+    file->is_confined = true;
+    file->flags = flags;
+}
+
 void DescriptorTable::close(int fd) {
     changes_++;
     used_.erase(fd);

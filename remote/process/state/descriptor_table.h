@@ -21,8 +21,8 @@ struct OpenFile {
     mode_t type = 0;             // S_IFMT of its mode, or 0 if that is not known.
     bool closes_safely = false;  // A close neither fails nor blocks.
     bool is_plain = false, is_epoll = false;
-    // Every descriptor of it is in a table of this worker. The kernel tells no count, so only a worker that has seen
-    // the open and every call since knows that.
+    // Every descriptor of it is in a table of this worker. The worker has seen the open, or home has searched for
+    // other holders, and the worker has seen every call since.
     bool is_confined = false;
     bool was_duplicated = false;
     bool is_pinned = false;         // Its reads come from a pinned file, so a delegation would be of no use.
@@ -72,6 +72,8 @@ public:
     [[nodiscard]] int newest() const { return newest_; }
 
     void put(int fd, Descriptor);
+    // Home has found no other descriptor of this regular file.
+    void confine(int fd, int flags);
     void close(int fd);
     // Whether `fd` and higher unknown numbers are free is no longer known.
     void doubt_from(int fd);

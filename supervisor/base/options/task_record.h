@@ -14,6 +14,7 @@ struct TaskRecord {
     bool has_forked = false;   // It probably waits for its children.
     bool is_parallel = false;  // It has had several children at once.
     bool has_ended_children = false;
+    bool is_short = false;  // It is expected to end within two seconds, or is a part of a task that is.
     uint32_t children = 0;
     // A row is the forks of one parent since the last exec or end among its children.
     uint32_t row_length = 0, place_in_row = 0;

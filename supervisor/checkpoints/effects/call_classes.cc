@@ -77,7 +77,7 @@ CallClass of_prctl(uint64_t option) {
     return option == PR_GET_NAME || option == PR_GET_DUMPABLE || option == PR_CAPBSET_READ ? unrelated : barrier;
 }
 
-// With O_CREAT the file is looked at first, and to truncate an empty one changes nothing.
+// With O_CREAT the path is looked at first, because it may be /dev/null.
 CallClass of_open(uint64_t flags) {
     bool truncates_unseen_file = (flags & O_TRUNC) && !(flags & O_CREAT);
     return truncates_unseen_file || (flags & (O_EXCL | (O_TMPFILE & ~O_DIRECTORY))) ? barrier : opens;

@@ -2,13 +2,11 @@
 
 #include <fcntl.h>
 #include <sys/syscall.h>
-#include <sys/wait.h>
 
 #include <filesystem>
 
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
-#include "loader/os/task_status.h"
 #include "protocol/base/clocks.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
@@ -33,10 +31,6 @@ bool is_in_image(const Epoch& epoch, HomeTid tid) {
 std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs& args) {
     if (nr == SYS_creat) return O_WRONLY | O_CREAT | O_TRUNC;
     return nr == SYS_open || nr == SYS_openat ? std::optional(args[nr == SYS_openat ? 2 : 1]) : std::nullopt;
-}
-
-HomePid child_awaited_by(const CallHead& call) {
-    return call.nr == SYS_wait4 && !(call.args[2] & WNOHANG) ? HomePid(static_cast<pid_t>(call.args[0])) : HomePid();
 }
 
 // The supervisor would find its own descriptors there.
@@ -65,20 +59,9 @@ bool writes_own_memory(const DeputyProcess& p, const CallHead& call) {
 
 }  // namespace
 
-// A second run truncates whatever has the name by then. So that must be a new file of a parent that only waits for its
-// child, as a compiler's driver does.
-bool CallGuard::is_file_of_waiting_parent(const Process& p, const struct stat& facts) {
-    if (facts.st_size > 0) return false;
-    const auto* parent = table_.process(parent_of(p.pid));
-    return parent && parent->threads.size() == 1 && parent->state.is_remote() &&
-           temporary_files_.is_left_to(parent->pid,
-                                       HomePid(static_cast<pid_t>(parent->ids.id_of(HomeTid(p.pid.value)))), facts);
-}
-
 // Opening a FIFO or a device is an effect, and so is creating a file. Under "auto" the result shows the former in time.
 bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const CallHead& head, View body) {
     auto flags = open_flags_of(head.nr, head.args).value_or(0);
-    if ((flags & O_TRUNC) && guest.mode == RecoverMode::always) return false;
     bool may_create = flags & O_CREAT;
     if (!may_create && guest.mode != RecoverMode::always) return true;
     HeapArena arena;
@@ -88,8 +71,9 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
     if (!address || address == arena.bad_address().value) return false;
     std::string_view path(std::bit_cast<const char*>(address));
     if (path == "/dev/null" || path == "/dev/urandom") return true;
+    if (flags & O_TRUNC) return false;
     // In a container an absolute link leads us to another file, which only the result shows.
-    if (p.identity_changed && ((flags & O_TRUNC) || (may_create && guest.mode == RecoverMode::always))) return false;
+    if (p.identity_changed && may_create && guest.mode == RecoverMode::always) return false;
     auto directory = head.nr == SYS_openat ? static_cast<int>(head.args[0]) : AT_FDCWD;
     auto start = path.starts_with('/')   ? ""
                  : directory == AT_FDCWD ? fmt::format("/proc/{}/cwd", head.tid.value)
@@ -102,13 +86,7 @@ bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const Call
     // A served path cannot be looked up, so there too only the result shows a FIFO or a device.
     if (!stat_without_event(seen, facts, mounts)) return !may_create;
     if (!S_ISREG(facts.st_mode) && !S_ISDIR(facts.st_mode)) return false;
-    if ((flags & O_TRUNC) && !is_file_of_waiting_parent(p, facts)) return false;
-    auto& undo = present(guest.epoch).undo;
-    if (may_create && !undo.expect_existing(head.tid, seen, facts)) return false;
-    if (!(flags & O_TRUNC)) return true;
-    std::error_code is_absolute;
-    auto whole = std::filesystem::read_symlink(start, is_absolute) / path;
-    return undo.expect_empty(protections_.context_of(p, guest), head.tid, whole.string());
+    return !may_create || present(guest.epoch).undo.expect_existing(head.tid, seen, facts);
 }
 
 bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHead& head, CallClass kind) {
@@ -254,7 +232,6 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     auto& p = *t.process;
     auto* guest = protections_.find(p.pid);
     if (!guest || head.nr == SYS_exit) return {};
-    temporary_files_.note_wait(p.pid, child_awaited_by(head));
     auto kind = class_of(head.nr, head.args);
     guest->sharers.note_call(head);
     if (!guest->epoch) {
@@ -297,13 +274,7 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
     auto& p = *t.process;
     auto* guest = protections_.find(p.pid);
     if (!guest) return;
-    if (auto flags = open_flags_of(call.nr, call.guest); flags && head.result >= 0) {
-        guest->sharers.note_open(static_cast<int>(head.result));
-        struct stat facts{};
-        if ((*flags & O_CREAT) && (*flags & O_EXCL) &&
-            cached_stat(fmt::format("/proc/{}/fd/{}", t.tid.value, head.result), facts))
-            temporary_files_.add(p.pid, facts);
-    }
+    if (open_flags_of(call.nr, call.guest) && head.result >= 0) guest->sharers.note_open(static_cast<int>(head.result));
     if (!guest->epoch) {
         // On a busy home, a store to remote memory can take longer than the pause that ends a burst.
         if (call.nr == SYS_futex && class_of(call.nr, call.guest) == CallClass::barrier)
@@ -336,8 +307,6 @@ void CallGuard::on_reply(Thread& t, const ActiveCall& active, const ReplyHead& h
     if (!head.restart && head.result >= 0) expose_owner_of_memory(t, active);
     auto* guest = protections_.find(t.process->pid);
     if (guest) guest->secrecy.on_call(call.nr, call.guest);
-    // A checkpoint interrupts a wait, and the process then goes straight back to it.
-    if (call.nr == SYS_wait4 && !head.restart) temporary_files_.note_wait(t.process->pid, HomePid());
     if (!guest || !guest->epoch) return;
     // A second run would write to the other guest's memory again.
     if (call.nr == SYS_process_vm_writev && !head.restart && head.result >= 0) return expose_by(*t.process, call.nr);

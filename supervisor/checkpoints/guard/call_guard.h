@@ -1,11 +1,9 @@
 // Decides for each call of a protected guest what keeps it protected: an entry in the undo log, held output, a reply
 // that is kept with the checkpoint, a new checkpoint first, or leave to make the call twice. If nothing does, it marks
-// the guest exposed before the call runs. It owns a buffer and the list of temporary files, and calls higher layers
-// only through its hooks.
+// the guest exposed before the call runs. It calls higher layers only through its hooks.
 #pragma once
 #include "supervisor/checkpoints/guard/protections.h"
 #include "supervisor/checkpoints/guard/repeat_rules.h"
-#include "supervisor/checkpoints/undo/temporary_files.h"
 
 namespace omx {
 
@@ -47,7 +45,6 @@ private:
     bool is_harmless(Process&, Protection&, const CallHead&, CallClass, View body);
     bool may_overtake_output(Process&, Protection&, const CallHead&, CallClass);
     bool opens_plain_file(const Process&, Protection&, const CallHead&, View body);
-    bool is_file_of_waiting_parent(const Process&, const struct stat&);
     bool may_be_crossed(Process&, Protection&, const CallHead& write);
     std::optional<int64_t> hold(Process&, Protection&, const CallHead&, View body);
     bool may_carry(Process&, Protection&, const CallHead&);
@@ -61,7 +58,6 @@ private:
     Protections& protections_;
     Hooks hooks_;
     RepeatRules repeats_;
-    TemporaryFiles temporary_files_;
 };
 
 }  // namespace omx

@@ -1,10 +1,18 @@
 // When one guest's next checkpoint is due, and how long it may take. Times are seconds. It does no I/O.
 #pragma once
+#include <algorithm>
+#include <cstdint>
 #include <optional>
 
-#include "supervisor/checkpoints/guard/pause_budget.h"
-
 namespace omx {
+
+enum class CheckpointPurpose : uint8_t {
+    periodic,     // The guest is protected, and its checkpoint is old.
+    before_call,  // The guest is about to be exposed.
+    repeats,      // A rollback would repeat an effect.
+    exposed,
+    forced,  // By "always" or by a command.
+};
 
 class CheckpointSchedule {
 public:
@@ -12,7 +20,7 @@ public:
     static constexpr double kQuiet = 0.02, kLongestQuiet = 5;  // For which an exposed guest's burst must be over.
     static constexpr double kShortestHold = 0.1;
 
-    explicit CheckpointSchedule(double now) : budget_(now), taken_(now), due_(now + kPeriod) {}
+    explicit CheckpointSchedule(double now) : since_(now), taken_(now), due_(now + kPeriod) {}
 
     // A checkpoint that has protected the guest only for a moment was wasted, so the next one waits longer.
     void on_exposed(double now) {
@@ -22,7 +30,6 @@ public:
         latest_ = now + std::max(1.0, quiet_);
         due_ = now + quiet_;
     }
-    void expect_effects(double now) { advance(CheckpointPurpose::warm_up, now); }
     void on_effect(double now) { due_ = std::min(latest_, std::max(due_, now + std::min(quiet_, kQuiet))); }
     // The guest stays protected, but a checkpoint would make its rollback exact again.
     void on_repeat(double now, bool is_urgent) {
@@ -49,20 +56,21 @@ public:
     // 0 stands for a guest that is idle or busy with something else.
     void on_declined(double now, double expected) {
         if (expected > 0) expected_ = expected;
-        if ((purpose_ == CheckpointPurpose::repeats && !is_cheap()) ||
-            (purpose_ == CheckpointPurpose::warm_up && expected > 0))
-            purpose_ = CheckpointPurpose::periodic, due_ = taken_ + kPeriod;
+        if (purpose_ == CheckpointPurpose::repeats && !is_cheap()) {
+            purpose_ = CheckpointPurpose::periodic;
+            due_ = taken_ + kPeriod;
+        }
         if (expected <= 0) due_ = now + (purpose_ == CheckpointPurpose::periodic ? kPeriod : 5 * kQuiet);
     }
-    void on_failed(double now, double pause, CheckpointPurpose purpose, PausePool& pool) {
-        budget_.charge(purpose, pause, now, pool);
+    void on_failed(double now, double pause) {
+        paused_ += pause;
         backoff_ = std::clamp(2 * backoff_, 0.25, 60.0);
         retry_ = now + backoff_;
     }
-    void on_taken(double now, double pause, CheckpointPurpose purpose, PausePool& pool) {
-        budget_.charge(purpose, pause, now, pool);
+    void on_taken(double now, double pause) {
+        paused_ += pause;
+        expected_ = pause;
         // The node knows better what the next one will take, and asking it costs little.
-        if (purpose != CheckpointPurpose::warm_up) expected_ = pause;
         asks_node_ = has_paused_ = true;
         purpose_ = CheckpointPurpose::periodic;
         taken_ = now;
@@ -71,9 +79,9 @@ public:
         waits_since_.reset();
     }
     // What the last checkpoint has cost the guest while it ran beside its snapshot.
-    void on_snapshot_cost(double now, double cost, CheckpointPurpose purpose, PausePool& pool) {
-        budget_.charge(purpose, cost, now, pool);
-        if (purpose != CheckpointPurpose::warm_up) expected_ += cost;
+    void on_snapshot_cost(double cost) {
+        paused_ += cost;
+        expected_ += cost;
     }
 
     // For each checkpoint: whether it has followed the last one closely, with a signal in between.
@@ -95,31 +103,36 @@ public:
     }
     [[nodiscard]] CheckpointPurpose purpose() const { return purpose_; }
     [[nodiscard]] double expected_pause() const { return expected_; }
-    [[nodiscard]] bool is_cheap() const { return expected_ < PauseBudget::kShortPause; }
+    [[nodiscard]] bool is_cheap() const { return expected_ < kShortPause; }
     [[nodiscard]] bool has_failed(double now) const { return now < retry_; }
-    [[nodiscard]] const PauseBudget& budget() const { return budget_; }
+    // When its stay began.
+    [[nodiscard]] double since() const { return since_; }
+    [[nodiscard]] bool is_mostly_paused(double now) const { return paused_ > 1 && paused_ > (now - since_) / 2; }
 
     // The longest pause to ask the node for. Nothing if no checkpoint is affordable now.
-    std::optional<double> take_turn(CheckpointPurpose purpose, double now, const PausePool& pool) {
-        double allowance = budget_.allowance(purpose, now, pool);
+    std::optional<double> take_turn(CheckpointPurpose purpose, double now, double credit) {
+        // A guest that is still protected keeps enough to end an exposure.
+        const double allowance = purpose == CheckpointPurpose::exposed ? credit : credit / 2;
         if (has_failed(now) || allowance < (asks_node_ ? std::min(expected_, 0.01) : expected_)) return std::nullopt;
         asks_node_ = false;
         return allowance;
     }
 
 private:
+    static constexpr double kShortPause = 0.05;
+
     // A pool's worker is exposed for this time after each task, and a wasted checkpoint costs it little.
     [[nodiscard]] double shortest_quiet() const {
         return has_paused_ ? std::clamp(expected_ / 4, 0.002, kQuiet) : kQuiet;
     }
     void advance(CheckpointPurpose purpose, double due) {
         using enum CheckpointPurpose;
-        if (purpose_ == periodic || purpose_ == warm_up || purpose == forced) purpose_ = purpose;
+        if (purpose_ == periodic || purpose == forced) purpose_ = purpose;
         due_ = std::min(due_, due);
     }
 
-    PauseBudget budget_;
     CheckpointPurpose purpose_ = CheckpointPurpose::periodic;
+    double since_, paused_ = 0;
     double taken_, due_, latest_ = 0, quiet_ = kQuiet;
     double expected_ = 0.003, retry_ = 0, backoff_ = 0;
     double last_file_effect_ = -kPeriod, last_changed_input_ = -kPeriod;

@@ -41,9 +41,9 @@ Protection& Protections::begin_stay(Process& p, RecoverMode mode) {
 
 void Protections::end_stay(HomePid pid) {
     auto node = guests_.extract(pid);
-    if (!node) return;
-    pool_.give(node.mapped()->schedule.budget().credit(monotonic_seconds()));
-    if (node.mapped()->pages) node.mapped()->pages.reset(), count_stored_bytes();
+    if (!node || !node.mapped()->pages) return;
+    node.mapped()->pages.reset();
+    count_stored_bytes();
 }
 
 Protection* Protections::find(HomePid pid) {
@@ -61,14 +61,7 @@ void Protections::expose(Process& p, const std::string& why, std::string_view ca
     guest->exposed_by = why;
     guest->exposing_call = call;
     guest->is_exposed_by_files = is_by_files;
-    double now = monotonic_seconds();
-    guest->schedule.on_exposed(now);
-    // A task's first effect is mostly its result, and an interpreter needs a moment to exit after that.
-    if (p.balanced && guest->epoch && !guest->epoch->checkpoint.has_pages) {
-        constexpr double kExitShare = 0.2, kLongestExitS = 0.2;
-        double age = now - guest->epoch->checkpoint.taken_at;
-        guest->schedule.on_effect(now + std::min(kExitShare * age, kLongestExitS));
-    }
+    guest->schedule.on_exposed(monotonic_seconds());
     hooks_.on_schedule_change();
     end_epoch(p);
 }
@@ -232,7 +225,7 @@ PageStore::MayGrow Protections::disk_budget_of(const Protection& guest) {
 // A guest under "always" is never relayed, so nothing is held back.
 void Protections::save(Process& p, Parcel& parcel) {
     const auto* guest = p.state.is_remote() ? find(p.pid) : nullptr;
-    parcel.put(guest ? guest->mode : RecoverMode::off);
+    parcel.put(budgets_.balance(p.pid), guest ? guest->mode : RecoverMode::off);
     if (!guest) return;
     bool has_epoch = guest->epoch && !guest->epoch->awaits_pages() && guest->epoch->undo.can_be_saved();
     parcel.put(guest->exposed_by, guest->exposing_call, guest->obstacle, guest->pages, guest->schedule, guest->sharers,
@@ -246,6 +239,7 @@ void Protections::save(Process& p, Parcel& parcel) {
 }
 
 void Protections::load(Process& p, Parcel& parcel) {
+    budgets_.set_balance(p.pid, parcel.take<CheckpointBudgets::Balance>());
     auto mode = parcel.take<RecoverMode>();
     if (mode == RecoverMode::off) return;
     auto& guest = begin_stay(p, mode);
@@ -286,14 +280,19 @@ void Protections::join(MigrationRegistry& registry) {
         auto* guest = find(parent.pid);
         if (!guest) return;
         guest->sharers.note_fork();
+        budgets_.note_fork(parent.pid, child.pid);
         begin_stay(child, guest->mode).schedule.on_exposed(monotonic_seconds());
+    };
+    auto forget = [this](Process& p, ProgramEnd end) {
+        end_stay(p.pid);
+        if (end == ProgramEnd::exit) budgets_.forget(p.pid);
     };
     registry.add({.quiesce = quiesce,
                   .resume = resume,
                   .save = std::bind_front(&Protections::save, this),
                   .load = std::bind_front(&Protections::load, this),
                   .inherit = inherit,
-                  .forget = [this](Process& p, ProgramEnd) { end_stay(p.pid); }});
+                  .forget = forget});
 }
 
 }  // namespace omx

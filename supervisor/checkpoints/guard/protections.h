@@ -6,6 +6,7 @@
 
 #include "protocol/recovery/messages.h"
 #include "supervisor/checkpoints/guard/checkpoint.h"
+#include "supervisor/checkpoints/guard/checkpoint_budgets.h"
 #include "supervisor/checkpoints/guard/checkpoint_schedule.h"
 #include "supervisor/checkpoints/guard/machine_ledger.h"
 #include "supervisor/checkpoints/pages/page_store.h"
@@ -101,7 +102,7 @@ public:
     void share_pages(HomePid, PageStore&, Ranges);
     PageStore::MayGrow disk_budget_of(const Protection&);
     MachineLedger& ledger() { return ledger_; }
-    PausePool& pool() { return pool_; }
+    CheckpointBudgets& budgets() { return budgets_; }
 
 private:
     void end_stay(HomePid);
@@ -115,7 +116,7 @@ private:
     PrivateFiles private_files_;
     HolderScan scan_;
     MachineLedger ledger_;
-    PausePool pool_;
+    CheckpointBudgets budgets_;
     std::unordered_map<HomePid, std::unique_ptr<Protection>> guests_;
 };
 

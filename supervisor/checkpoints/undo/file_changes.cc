@@ -30,12 +30,6 @@ std::string opened_by_others(const AppendedFile& file) {
     return fmt::format("another process has opened {}", path_of_appended(file));
 }
 
-bool leads_to(const std::string& path, FileId id) {
-    MountView mounts;
-    struct stat facts{};
-    return stat_local_file(path, facts, mounts) && FileId{facts.st_dev, facts.st_ino} == id;
-}
-
 // A sharer may hold the offset's lock while it waits for a page from a server of the job.
 bool may_seek_now(const TrackedOffset& offset) {
     if (offset.served || !job_may_have_file_server()) return true;
@@ -191,9 +185,7 @@ bool FileChanges::try_to_keep(FileId id) {
 
 std::optional<FileChanges::Intrusion> FileChanges::intrusion_on(AppendedFile& file, bool is_at_rest) {
     bool is_changed = !file.is_kept && file.expected != file.before_cut.original.value_or(file.original);
-    if (!is_changed && !file.is_locked && file.truncated_as.empty()) return std::nullopt;
-    if (!file.truncated_as.empty() && path_of_appended(file) != file.truncated_as)
-        return Intrusion{fmt::format("another process has moved or removed {}", file.truncated_as)};
+    if (!is_changed && !file.is_locked) return std::nullopt;
     if (auto uses = file.watch->uses(); uses.is_opened || (uses.is_met && !file.is_kept))
         return Intrusion{opened_by_others(file)};
     if (is_at_rest && !file.is_kept && file.is_written_by_others())
@@ -218,7 +210,7 @@ std::optional<FileChanges::Intrusion> FileChanges::find_intrusion(bool is_at_res
 void FileChanges::cut() {
     std::erase_if(appended_, [](const auto& each) {
         const auto& file = each.second;
-        return (file.is_kept || file.expected == file.original) && !file.is_locked && file.truncated_as.empty();
+        return (file.is_kept || file.expected == file.original) && !file.is_locked;
     });
     std::erase_if(offsets_, [](auto& each) {
         return each->restore == Restore::never ||
@@ -269,11 +261,6 @@ Status FileChanges::roll_back(const Borrow& borrow) {
     // An effect that stays may build on an append, as emptying an input does on its result.
     for (auto& [id, file] : appended_)
         if (repeats_.has_files() && file.expected != file.original) try_to_keep(id);
-    // A mount changes no name. Before Linux 6.10 this lookup raises an event, so it comes after the last check of
-    // those.
-    for (const auto& [id, file] : appended_)
-        if (!file.truncated_as.empty() && !leads_to(file.truncated_as, id))
-            return fail(fmt::format("{} is now another file", file.truncated_as));
     for (auto& truncation : truncations)
         if (!truncation.file->is_kept) OMX_TRY(carry_out(truncation));
     // A relative seek is atomic, and so shows a sharer that has come in between.

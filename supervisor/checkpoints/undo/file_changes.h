@@ -42,8 +42,6 @@ struct AppendedFile {
     std::unique_ptr<PrivateFiles::Watch> watch;
     int number = -1;  // The descriptor through which the guest has written last.
     int64_t original = 0, expected = 0;
-    // The path by which the guest has truncated it, if it has. A second run would do that to whatever is there by then.
-    std::string truncated_as;
     std::optional<Repeat> repeat;  // Of all writes so far.
     bool is_kept = false;          // A rollback leaves the content alone.
     bool is_locked = false;        // The guest has taken a lock on it, which nobody else may have met.

@@ -1,7 +1,6 @@
 #include "supervisor/checkpoints/undo/file_sharers.h"
 
 #include <fcntl.h>
-#include <linux/kcmp.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 
@@ -25,14 +24,6 @@ std::optional<uint64_t> switches_if_asleep(HomePid pid) {
 // A deputy sleeps while its guest runs.
 bool is_deputy(HomePid pid) {
     return read_unless_locked(HomeTid(pid.value), "maps").contains(fmt::format("{:x}-", OMX_BLOB_BASE));
-}
-
-bool may_be_same_open_file(const FileHolder& ours, const FileHolder& holder) {
-    auto compare = [ours, holder] {
-        auto order = syscall(SYS_kcmp, ours.pid.value, holder.pid.value, KCMP_FILE, ours.fd, holder.fd);
-        return order == 0 || (order < 0 && errno != EBADF && errno != ESRCH) ? "same" : "other";
-    };
-    return ask_unless_locked(HomeTid(holder.pid.value), compare) != "other";
 }
 
 }  // namespace

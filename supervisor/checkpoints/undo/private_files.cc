@@ -11,7 +11,6 @@ namespace {
 
 // No other open file existed when the watch began, so a close means something only behind an open.
 void add_event(PrivateFiles::Uses& uses, uint32_t mask) {
-    uses.is_closed |= (mask & IN_CLOSE_WRITE) != 0;
     if (mask == IN_MODIFY) {
         uses.is_written = true;
     } else if (mask & (IN_OPEN | IN_CLOSE)) {
@@ -34,20 +33,16 @@ PrivateFiles::Uses& PrivateFiles::Watch::current() {
     return owner_.uses_[number_];
 }
 
-std::unique_ptr<PrivateFiles::Watch> PrivateFiles::add_watch(int file) {
-    if (!file_system_of(file).has_one_page_cache) return nullptr;
+// The watch comes before the lease, so that no open can fall between the two.
+std::unique_ptr<PrivateFiles::Watch> PrivateFiles::watch(int file) {
+    const auto system = file_system_of(file);
+    if (!system.has_one_page_cache) return nullptr;
     int number = inotify_.add_watch(fmt::format("/proc/self/fd/{}", file),
                                     IN_OPEN | IN_ACCESS | IN_MODIFY | IN_CLOSE | IN_MOVE_SELF | IN_MASK_CREATE);
     if (number < 0) return nullptr;
     uses_[number] = {};
-    return std::make_unique<Watch>(*this, number);
-}
-
-// The watch comes before the lease, so that no open can fall between the two.
-std::unique_ptr<PrivateFiles::Watch> PrivateFiles::watch(int file) {
-    auto watch = add_watch(file);
-    if (!watch || !FileLease::take(file, F_WRLCK)) return nullptr;
-    auto system = file_system_of(file);
+    auto watch = std::make_unique<Watch>(*this, number);
+    if (!FileLease::take(file, F_WRLCK)) return nullptr;
     bool has_missed_mapping = system.leases != FileSystem::Leases::all_writers && is_mapped_by_others(file);
     return has_missed_mapping ? nullptr : std::move(watch);
 }
@@ -56,7 +51,7 @@ void PrivateFiles::read_events() {
     inotify_.read_events([this](int watch, uint32_t mask, std::string_view) {
         if (auto known = uses_.find(watch); known != uses_.end()) add_event(known->second, mask);
         if (!(mask & IN_Q_OVERFLOW)) return;
-        for (auto& [number, uses] : uses_) uses.is_opened = uses.is_met = uses.is_closed = true;
+        for (auto& [number, uses] : uses_) uses.is_opened = uses.is_met = true;
     });
 }
 

@@ -15,8 +15,7 @@ public:
     struct Uses {
         bool is_opened = false;  // Once, and nothing has been closed since.
         bool is_written = false;
-        bool is_met = false;     // In a way that nothing can explain any more.
-        bool is_closed = false;  // By a writer.
+        bool is_met = false;  // In a way that nothing can explain any more.
     };
     // It ends when this is destroyed.
     class Watch {
@@ -48,8 +47,6 @@ public:
 
     // Null unless the file is on a local file system, and `file` is the only way in which it is open.
     std::unique_ptr<Watch> watch(int file);
-    // The same without the second condition, so the descriptor may have O_PATH.
-    std::unique_ptr<Watch> add_watch(int file);
 
 private:
     void read_events();

@@ -368,22 +368,6 @@ bool UndoLog::expect_existing(HomeTid tid, const std::string& path, const struct
     return cached_id_of(existing.path.get()) == existing.id;
 }
 
-bool UndoLog::expect_empty(const Context& context, HomeTid tid, std::string path) {
-    auto& existing = existing_.at(tid);
-    // Only then does the kernel's name for the file show each change in what the path leads to.
-    if (link_of_descriptor(existing.path.get()) != path) return existing_.erase(tid), false;
-    existing.truncated_as = std::move(path);
-    auto is_empty = [&] {
-        struct stat facts{};
-        return fstat(existing.path.get(), &facts) == 0 && S_ISREG(facts.st_mode) && facts.st_size == 0 &&
-               facts.st_uid == geteuid() && !(facts.st_mode & (S_ISUID | S_ISGID));
-    };
-    if (is_empty() && !obstacles(context).may_hold_lock)
-        existing.watch = context.private_files.add_watch(existing.path.get());
-    if (existing.watch && is_empty()) return true;
-    return existing_.erase(tid), false;
-}
-
 bool UndoLog::complete_open(const Context& context, const CallHead& call, int number) {
     auto existing = existing_.extract(call.tid);
     originals_.try_emplace(number);
@@ -401,16 +385,6 @@ bool UndoLog::complete_open(const Context& context, const CallHead& call, int nu
     if ((descriptor.flags & O_PATH) || descriptor.kind == Descriptor::Kind::harmless_device) return true;
     bool may_create = call.args[call.nr == SYS_openat ? 2 : 1] & O_CREAT;
     if (may_create && (!existing || existing.mapped().id != descriptor.id)) return false;
-    // Whoever has written to the file before it was truncated has it open still, or has closed it since.
-    if (call.args[call.nr == SYS_openat ? 2 : 1] & O_TRUNC) {
-        auto& watch = existing.mapped().watch;
-        if (!watch || !FileLease::take(copy.get(), F_WRLCK) || watch->uses().is_closed) return false;
-        watch.reset();
-        inputs_.ignore(descriptor.id);
-        auto* emptied = changes_.track_size(copy.get(), descriptor.id, 0, context.private_files);
-        if (emptied) emptied->truncated_as = std::move(existing.mapped().truncated_as);
-        return emptied != nullptr;
-    }
     if (const auto* appended = changes_.find(descriptor.id))
         return explain_own_open(context, number) || appended->is_kept ||
                changes_.keep(descriptor.id, appended->repeat.value_or(Repeat::never));

@@ -47,8 +47,6 @@ public:
     bool complete(const Context&, HomeTid, int64_t result);
     // Before an open with O_CREAT, which must then find this very file. False if there is none.
     bool expect_existing(HomeTid, const std::string& path, const struct stat&);
-    // After that, if the open has O_TRUNC too. False unless the file is empty, and `path` has no links.
-    bool expect_empty(const Context&, HomeTid, std::string path);
     // A one-way open, which is always of a regular file or directory and for reading.
     bool admit_delegated_open(const Context&, int number);
     // Another call has run, which may have changed any descriptor or taken a lock.
@@ -103,9 +101,7 @@ private:
     };
     struct Existing {
         FileId id{};
-        UniqueFd path;                               // It keeps a new file from getting the same inode number.
-        std::unique_ptr<PrivateFiles::Watch> watch;  // Since before it was found empty.
-        std::string truncated_as;
+        UniqueFd path;  // It keeps a new file from getting the same inode number.
     };
     // What would keep a descriptor from being closed or given back.
     struct Obstacles {

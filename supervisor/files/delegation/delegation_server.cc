@@ -1,5 +1,6 @@
 #include "supervisor/files/delegation/delegation_server.h"
 
+#include <fcntl.h>
 #include <sys/syscall.h>
 
 #include <thread>
@@ -428,8 +429,20 @@ bool DelegationServer::apply(const Return& returned) {
     return true;
 }
 
-bool DelegationServer::apply(const WantPipe& want) {
-    if (const auto* t = table_.thread(want.tid)) pipes_.offer({t->process->pid, want.fd}, want.asked);
+bool DelegationServer::apply(const WantHolders& want) {
+    const auto* t = table_.thread(want.tid);
+    if (!t) return true;
+    const FileHolder holder{t->process->pid, want.fd};
+    auto copy = borrow(holder);
+    struct stat file{};
+    if (!copy || fstat(copy.get(), &file) < 0) return true;
+    if (S_ISFIFO(file.st_mode) && setup_.node_features.has(Feature::local_pipes)) {
+        copy.reset();
+        pipes_.offer(holder, want.asked);
+    } else if (S_ISREG(file.st_mode) && setup_.node_features.has(Feature::found_files) &&
+               is_ordinary_file(copy.get()) && scan_.is_only_holder(holder, copy.get())) {
+        send(Confined{want.tid, want.fd, want.asked, fcntl(copy.get(), F_GETFL)});
+    }
     return true;
 }
 

@@ -86,7 +86,7 @@ private:
     bool apply(const delegation::Renewal& renewal) { return send(renewal), true; }
     bool apply(const delegation::Return&);
     bool apply(const delegation::DirectBytes&);
-    bool apply(const delegation::WantPipe&);
+    bool apply(const delegation::WantHolders&);
     bool apply(const auto& about_pipe) { return pipes_.apply(about_pipe); }
 
     Hooks hooks_;

@@ -243,8 +243,8 @@ bool Job::on_fork_at_home(HomePid parent, Process& child) {
     return dispatcher_.on_fork_at_home(parent, child);
 }
 
-void Job::on_exec(Process& p) {
-    dispatcher_.on_exec(p);
+void Job::on_exec(Process& p, const std::string& program) {
+    dispatcher_.on_exec(p, program);
     stays_.begin(p);
 }
 

@@ -102,7 +102,7 @@ private:
     void on_image_done(const ImageDone&);
     void on_clock_ask(const ClockAsk&);
     bool on_fork_at_home(HomePid parent, Process& child);
-    void on_exec(Process&);
+    void on_exec(Process&, const std::string& program);
     void on_program_at_home(Process&);
     void on_thread_ending(DeputyThread&);
     void close_link();
@@ -244,8 +244,8 @@ private:
         relay_}};
     FirstCheckpoints first_checkpoints_{{setup_, link_, kept_, shared_, table_, protections_}};
     Checkpointer checkpointer_{{link_, control_, kept_, shared_, table_, session_, protections_, syscalls_, incoming_}};
-    CheckpointPlanner planner_{{setup_, loop_, link_, table_, report_, session_, protections_, first_checkpoints_,
-        checkpointer_}};
+    CheckpointPlanner planner_{{setup_, loop_, link_, table_, report_, session_, proc_queries_, protections_, first_checkpoints_,
+        checkpointer_}, [this](HomePid pid) { return tasks_.is_short(pid); }};
     Recovery recovery_{{setup_, table_, inherited_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,
         termination_, incoming_},
         [this](const std::string& line) { report_.say_for_job(line), report_.note({JobEvent::Kind::recovered}); }};

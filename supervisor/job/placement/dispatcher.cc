@@ -76,9 +76,9 @@ bool Dispatcher::on_fork_at_home(HomePid parent, Process& child) {
     return group_.is_leader() && enqueue(child);
 }
 
-void Dispatcher::on_exec(Process& p) {
+void Dispatcher::on_exec(Process& p, const std::string& program) {
     if (!p.balanced) return;
-    report(tasks_.on_exec(p.pid, program_key(p.pid, program_of(p.pid)), cpu_seconds_of(p), monotonic_seconds()));
+    report(tasks_.on_exec(p.pid, program_key(p.pid, program), cpu_seconds_of(p), monotonic_seconds()));
     if (p.state.is_remote()) recall_dispatcher(tasks_.find(p.pid)->parent);
 }
 
@@ -97,6 +97,7 @@ void Dispatcher::on_exit(const Process& p, ProgramRun run) {
             run.memory_bytes = std::max(run.memory_bytes, run_at_home(p.pid, all_s).memory_bytes);
         }
         report(tasks_.on_exit(p.pid, run));
+        forecasts_.forget_children_of(p.pid);
         // Its parent may start the next task as soon as it has exited.
         role_.publish();
     }
@@ -159,6 +160,7 @@ void Dispatcher::renew_forecasts() {
         auto run = task ? forecast_for(*p, *task) : std::nullopt;
         if (!task || !run || !is_outdated(ticket.request, *run, forecasts_.is_guess(*task))) continue;
         auto request = request_for(*p);
+        note_forecast(pid, request);
         request && !request->has_begun ? starts_.queue().renew(std::move(*request)) : starts_.release(pid);
     }
 }
@@ -239,6 +241,10 @@ std::optional<TaskRequest> Dispatcher::request_for(Process& p) {
                        .lineage = task->is_fork ? lineage_of(p.pid) : 0};
 }
 
+void Dispatcher::note_forecast(HomePid pid, const std::optional<TaskRequest>& request) {
+    tasks_.set_forecast(pid, request && request->is_known ? std::optional(request->run.cpu_s) : std::nullopt);
+}
+
 QueueStanding Dispatcher::standing_of(HomePid pid) const {
     const auto* task = tasks_.find(pid);
     return holds(pid)                ? QueueStanding::waiting
@@ -272,6 +278,7 @@ bool Dispatcher::enqueue_again(Process& p, bool has_begun) {
 // Returns whether it is held.
 bool Dispatcher::enqueue(Process& p) {
     auto request = request_for(p);
+    note_forecast(p.pid, request);
     if (tasks_.set_queued(p.pid, request.has_value()) && !request) starts_.queue().end(p.pid);
     if (!request) return false;
     // A burst consists of tasks that are alike. The first unknown one may be a mere helper of the job, such as xargs.

@@ -25,7 +25,7 @@ public:
     void join(MigrationRegistry&);
     // The child is at its first stop. Returns true if it is held there.
     bool on_fork_at_home(HomePid parent, Process& child);
-    void on_exec(Process&);
+    void on_exec(Process&, const std::string& program);
     // `run` is what the process has used on nodes, apart from its CPU time.
     void on_exit(const Process&, ProgramRun run);
     void on_task_ended(const TaskEnded&);
@@ -51,6 +51,7 @@ private:
     std::optional<ProgramRun> forecast_for(const Process&, const TaskRecord&);
     // Empty if the task is known to be too small for the queue.
     std::optional<TaskRequest> request_for(Process&);
+    void note_forecast(HomePid, const std::optional<TaskRequest>&);
     bool enqueue(Process&);
     bool enqueue_again(Process&, bool has_begun);
 

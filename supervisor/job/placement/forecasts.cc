@@ -50,6 +50,8 @@ void Forecasts::guess(const TaskRecord& task, const ProgramRun& run) {
     if (guessed_.size() < ProgramHistory::kMaxPrograms) guessed_.insert(task.key);
 }
 
+void Forecasts::forget_children_of(HomePid parent) { siblings_.forget_all_with(sibling_key(parent, "")); }
+
 std::optional<ProgramRun> Forecasts::of(const TaskRecord& task) {
     auto key = sibling_key(task.parent, task.key);
     auto run = siblings_.forecast(key);

@@ -18,6 +18,7 @@ public:
 
     void record(const TaskEnded&);
     void guess(const TaskRecord&, const ProgramRun&);
+    void forget_children_of(HomePid parent);
     // Empty if nothing is known.
     std::optional<ProgramRun> of(const TaskRecord&);
     float usual_bytes(const TaskRecord& task) { return programs().usual_bytes(task.key); }

@@ -33,6 +33,16 @@ HomePid Tasks::queued_as(HomePid pid) const {
     return !task ? HomePid() : task->is_queued ? pid : task->enclosing;
 }
 
+bool Tasks::is_short(HomePid pid) const {
+    const auto* task = find(pid);
+    return task && task->is_short;
+}
+
+void Tasks::set_forecast(HomePid pid, std::optional<float> cpu_s) {
+    constexpr float kShortS = 2;
+    if (auto found = records_.find(pid); found != records_.end()) found->second.is_short = cpu_s && *cpu_s < kShortS;
+}
+
 bool Tasks::set_queued(HomePid pid, bool is_queued) {
     auto found = records_.find(pid);
     return found != records_.end() && std::exchange(found->second.is_queued, is_queued);
@@ -47,6 +57,7 @@ void Tasks::on_fork(HomePid parent, HomePid child, double now) {
     records_[child] = {.key = std::move(key),
                        .parent = parent,
                        .enclosing = queued_as(parent),
+                       .is_short = maker.is_short,
                        .place_in_row = maker.row_length,
                        .began = now};
 }

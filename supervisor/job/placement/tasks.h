@@ -14,7 +14,10 @@ public:
     [[nodiscard]] float load_of(HomePid) const;
     // The process as whose part the queue counts it, or 0.
     [[nodiscard]] HomePid queued_as(HomePid) const;
+    [[nodiscard]] bool is_short(HomePid) const;
 
+    // `cpu_s` is empty if nothing is known.
+    void set_forecast(HomePid, std::optional<float> cpu_s);
     // Returns the former value.
     bool set_queued(HomePid, bool is_queued);
     void on_fork(HomePid parent, HomePid child, double now);

@@ -94,15 +94,21 @@ double JobSummary::cpus_of(const std::string& node) const {
 // What tasks have waited for tells more than why others were at home.
 Bottleneck JobSummary::bottleneck(double elapsed_s) const {
     constexpr double kTellingShare = 0.25;
+    double cpu_s = 0, cpus = 0;
+    for (const auto& [node, count] : cpus_by_node_) {
+        cpu_s += cpu_s_by_node_.at(node);
+        cpus += count;
+    }
+    const bool are_nodes_full = cpu_s > (1 - kTellingShare) * cpus * elapsed_s;
     for (const auto* amounts : {&wait_s_, &cpu_s_by_bottleneck_}) {
         auto most = std::ranges::max_element(*amounts, {}, [](auto& each) { return each.second; });
-        if (most != amounts->end() && most->first != Bottleneck::unknown && most->second >= kTellingShare * elapsed_s)
-            return most->first;
+        if (most == amounts->end() || most->second < kTellingShare * elapsed_s) continue;
+        // Between two tasks a CPU is free for a moment even in a full cluster.
+        if (most->first == Bottleneck::processes && are_nodes_full) return Bottleneck::cpus;
+        if (most->first != Bottleneck::unknown) return most->first;
     }
-    double cpu_s = 0, cpus = 0;
-    for (const auto& [node, count] : cpus_by_node_) cpu_s += cpu_s_by_node_.at(node), cpus += count;
     if (calls_s_ > std::max(cpu_s / 2, kTellingShare * elapsed_s)) return Bottleneck::calls;
-    return cpu_s > (1 - kTellingShare) * cpus * elapsed_s ? Bottleneck::cpus : Bottleneck::processes;
+    return are_nodes_full ? Bottleneck::cpus : Bottleneck::unknown;
 }
 
 std::vector<std::string> JobSummary::lines(double now) const {
@@ -122,7 +128,8 @@ std::vector<std::string> JobSummary::lines(double now) const {
     if (auto reasons = greatest_first(cpu_s_by_reason_); !reasons.empty() && reasons.front().second >= cpu_s / 200)
         lines.push_back(fmt::format("main reason for work at home ({} of the job): {}", percent(reasons.front().second),
                                     reasons.front().first));
-    lines.push_back(fmt::format("bottleneck: {}", advice_for(bottleneck(elapsed_s))));
+    if (const auto advice = advice_for(bottleneck(elapsed_s)); !advice.empty())
+        lines.push_back(fmt::format("bottleneck: {}", advice));
     return lines;
 }
 

@@ -28,6 +28,7 @@
 #include "supervisor/migration/to_node/deferred_work.h"
 #include "supervisor/process/open_files/direct.h"
 #include "supervisor/process/parasite/full_table.h"
+#include "supervisor/process/records/executed_program.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
 #include "supervisor/process/tracing/deputy_injector.h"
@@ -75,17 +76,18 @@ void ProgramStart::on_exec(HomeTid tid) {
     const bool was_away = p->state.is_remote();  // Not if its guest has died meanwhile.
     if (caller == HomeTid()) return;             // It has been killed, and its end is reported next.
 
-    on_exec_(*p);
-    auto judged = judge(*p, was_away);
+    ExecutedProgram program(p->pid);
+    on_exec_(*p, program.path());
+    auto judged = judge(*p, program.path(), was_away);
     auto after = policy_.on_exec(*p, judged.hold == Hold::exec_again);
     if (after != JobPolicy::AfterExec::gone && judged.reason.empty()) mpi_.preload_library(*p);
-    if (after != JobPolicy::AfterExec::gone) after = wide_.on_exec(*p, judged, after);
+    if (after != JobPolicy::AfterExec::gone) after = wide_.on_exec(*p, program, judged, after);
     if (after == JobPolicy::AfterExec::gone) return;
     const bool is_at_call_end = after == JobPolicy::AfterExec::at_call_end;
     p->raises_privileges = judged.raises_privileges;
     if (judged.reason.empty()) mpi_.set_up_launch(*p);
-    mpi_.tell_if_ranks_stay_home(*p);
-    escapes_.on_exec(*p, judged);
+    mpi_.tell_if_ranks_stay_home(*p, program);
+    escapes_.on_exec(*p, program, judged);
     if (!judged.reason.empty() || judged.hold == Hold::hand_over)
         return stay_home(*p, std::move(judged), is_at_call_end);
     // With this early reply the guest makes room for the image while home still dumps it.
@@ -113,17 +115,17 @@ void ProgramStart::replace_program(Process& p, HomeTid caller) {
 }
 
 // The judgement has a reason if the program stays at home.
-Judgement ProgramStart::judge(Process& p, bool was_away) {
+Judgement ProgramStart::judge(Process& p, const std::string& program, bool was_away) {
     // The exec has ended the thread that took a fatal signal, and the guest is being killed.
     if (auto fate = p.state.fate(); fate && WIFSIGNALED(fate->status)) {
         p.state.cancel_exit();
         kill(p.pid.value, WTERMSIG(fate->status));
         return {Hold::keep, "it is about to end"};
     }
-    auto judged = judge_new_program(p.pid, privileged_, leak_checkers_, was_away || p.balanced);
+    auto judged = judge_new_program(p.pid, program, privileged_, leak_checkers_, was_away || p.balanced);
     // A nested job would hold back no signal for a save, and nobody could reach it in a restored job's namespace.
     const bool stays_one_job = !setup_.saves.file.empty() || job_clocks().time_namespace;
-    if (judged.hold == Hold::let_go && stays_one_job && program_of(p.pid).ends_with("/omxsup"))
+    if (judged.hold == Hold::let_go && stays_one_job && program.ends_with("/omxsup"))
         judged = {Hold::keep, "it is a command of omxsup"};
     // Tracing harms such a program at home too.
     if (judged.hold == Hold::exec_again || judged.hold == Hold::let_go) return judged;

@@ -31,7 +31,7 @@ struct ProgramStartDeps {
 
 class ProgramStart : ProgramStartDeps, DeputyNames {
 public:
-    ProgramStart(const ProgramStartDeps& deps, std::function<void(Process&)> on_exec)
+    ProgramStart(const ProgramStartDeps& deps, std::function<void(Process&, const std::string& program)> on_exec)
         : ProgramStartDeps(deps), on_exec_(std::move(on_exec)) {}
 
     void join(MigrationRegistry&);
@@ -46,13 +46,13 @@ public:
 private:
     void become_deputy(Process&, const Image&);
     void replace_program(Process&, HomeTid caller);
-    Judgement judge(Process&, bool was_away);
+    Judgement judge(Process&, const std::string& program, bool was_away);
     bool waits_for_files(Process&);
     Result<Image> dump(Process&, bool is_exec);
     void send_image(const Image&, ImageFrame);
     void stay_home(Process&, Judgement, bool is_at_call_end);
 
-    std::function<void(Process&)> on_exec_;
+    std::function<void(Process&, const std::string& program)> on_exec_;
 
     std::unordered_map<HomePid, Image> offered_;  // Balanced programs that their node has not accepted yet.
     LeakCheckers leak_checkers_;

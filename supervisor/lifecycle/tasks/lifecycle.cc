@@ -71,7 +71,7 @@ HomePid Lifecycle::stay_like_parent(Process& child, HomePid parent) {
 // A process at home has its own life.
 void Lifecycle::adopt_at_home(HomeTid child) {
     signals_.unseen_children().erase(child.value);                  // another process has the number now
-    auto [owner, its_parent] = origins_.of(child);
+    auto [owner, its_parent, program] = origins_.of(child);
     if (auto whole = table_.process(owner); whole && owner.value != child.value) {
         auto& t = table_.add_thread(*whole, child, 0);
         t.call.run_at_home();
@@ -84,7 +84,7 @@ void Lifecycle::adopt_at_home(HomeTid child) {
         return;
     }
     auto& added = table_.replace_process(HomePid(child.value));
-    added.program = program_of(added.pid);
+    added.program = program.empty() ? program_of(added.pid) : std::move(program);
     auto parent = stay_like_parent(added, its_parent);
     table_.add_thread(added, child, 0).call.run_at_home();
     if (!on_fork_at_home_(parent, added)) go_on_at_home(added, child);
@@ -299,6 +299,7 @@ void Lifecycle::on_clone_event(HomeTid parent) {
     bool is_awaited = !t || !t->call.is_at_home();
     if (!table_.thread(made) && !ended_early_.erase(made) && is_awaited) announced_[made] = parent;
     if (t) t->call.note_child(made);
+    if (!is_awaited && !table_.thread(made)) origins_.note_clone(made, t->process->pid, t->process->program);
     if (t) go_on_at_home(*t->process, parent);
     else tracee::resume(parent);
     if (stopped_early_.contains(made)) on_new_tracee(made);

@@ -1,9 +1,8 @@
 #include "supervisor/migration/to_checkpoint/checkpoint_planner.h"
 
-#include <sys/syscall.h>
-
 #include "protocol/base/clocks.h"
 #include "supervisor/base/options/job_setup.h"
+#include "supervisor/files/procfs/proc_queries.h"
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/migration/to_checkpoint/checkpointer.h"
@@ -14,20 +13,12 @@
 namespace omx {
 namespace {
 
-constexpr double kLongestRest = 1, kRetry = 0.1;
+constexpr double kLongestRest = 0.5, kRetry = 0.1;
 // A checkpoint this short sends too little to matter for the link.
 constexpr double kSmallPause = 0.025;
 // This only brings a checkpoint forward in time. A rollback looks at all inputs.
 constexpr size_t kInputsPerCheck = 64;
 constexpr unsigned kMostMisses = 5, kMostRefusals = 3;
-
-// A young task's first effect and its removal of a file mostly come just before its exit, and a pipe just before a
-// fork. If the task goes on, it gets a checkpoint when its calls pause.
-bool would_be_wasted(const Protection& guest, uint32_t nr) {
-    constexpr double kYoungS = 2;
-    if (monotonic_seconds() - guest.schedule.budget().since() > kYoungS) return false;
-    return (guest.epoch && !guest.epoch->checkpoint.has_pages) || nr == SYS_pipe || nr == SYS_pipe2 || nr == SYS_unlink;
-}
 
 // After each checkpoint a thread sends its call again, with all its data.
 bool has_long_call_under_way(const DeputyProcess& p) {
@@ -57,9 +48,10 @@ void CheckpointPlanner::tick() {
     protections_.expose_intruded();
     session_.silence().stay_alert();
     double now = monotonic_seconds(), next = now + kLongestRest;
-    if (now >= next_input_check_) {
-        next_input_check_ = now + kLongestRest / 2;
+    if (now >= next_check_) {
+        next_check_ = now + kLongestRest;
         protections_.check_inputs(kInputsPerCheck);
+        update_budgets();
     }
     std::vector<HomePid> pids;
     for (const auto& [pid, guest] : protections_.all()) pids.push_back(pid);
@@ -67,6 +59,25 @@ void CheckpointPlanner::tick() {
         if (auto* guest = protections_.find(pid); guest && table_.process(pid))
             next = std::min(next, tend(*table_.process(pid), *guest, now));
     ring_at(next, now);
+}
+
+// A forecast can be wrong, and a crowded node stretches a task.
+bool CheckpointPlanner::ends_soon(HomePid pid, const Protection& guest) const {
+    constexpr double kLongestShortStayS = 4;
+    return monotonic_seconds() - guest.schedule.since() < kLongestShortStayS && is_short_task_(pid);
+}
+
+// Only the node knows a guest's CPU time. It is asked ahead, because a call cannot wait for the answer.
+void CheckpointPlanner::update_budgets() {
+    constexpr double kAmpleS = 1;
+    auto& budgets = protections_.budgets();
+    for (const auto& [pid, guest] : protections_.all()) {
+        const bool has_enough = budgets.credit(pid) > kAmpleS + 2 * guest->schedule.expected_pause();
+        if (has_enough || guest->mode == RecoverMode::always || ends_soon(pid, *guest)) continue;
+        queries_.ask_cpu_time(pid, [this, asked = pid](double seconds) {
+            if (protections_.find(asked)) protections_.budgets().note_cpu_time(asked, seconds);
+        });
+    }
 }
 
 double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
@@ -113,11 +124,13 @@ bool CheckpointPlanner::can_be_asked(const Process& p) const {
 
 bool CheckpointPlanner::start_within_budget(Process& p, Protection& guest, CheckpointPurpose purpose) {
     if (!setup_.node_features.has(Feature::checkpoints)) return guest.obstacle = kNodeTakesNoCheckpoints, false;
-    if (!can_be_asked(p) || first_.is_storing(p.pid)) return false;
+    if (!can_be_asked(p) || first_.is_storing(p.pid) || ends_soon(p.pid, guest)) return false;
     double now = monotonic_seconds(), expected = guest.schedule.expected_pause();
-    double at_risk = now - (guest.epoch ? guest.epoch->checkpoint.taken_at : guest.schedule.budget().since());
+    double at_risk = now - (guest.epoch ? guest.epoch->checkpoint.taken_at : guest.schedule.since());
     if (expected > kSmallPause && !protections_.ledger().is_link_free(now, at_risk)) return false;
-    auto allowance = guest.schedule.take_turn(purpose, now, protections_.pool());
+    const auto& budgets = protections_.budgets();
+    const double credit = guest.epoch ? budgets.credit(p.pid) : budgets.credit_with_descendants(p.pid);
+    auto allowance = guest.schedule.take_turn(purpose, now, credit);
     if (!allowance) return false;
     // A much longer pause than expected is declined and asked for again, so that the link is booked for it first.
     checkpointer_.start(p, purpose, std::min(*allowance, std::max(3 * expected, 4 * kSmallPause)));
@@ -131,7 +144,7 @@ bool CheckpointPlanner::keep_protected(Process& p, Protection& guest) {
         return send_home(p, guest.obstacle);
     // If home has no room for it, slow is better than exposed.
     bool may_come_home = !recalls_.contains(p.pid) || recalls_.at(p.pid).refusals < kMostRefusals;
-    if (p.balanced && may_come_home && guest.schedule.budget().is_mostly_paused(now))
+    if (p.balanced && may_come_home && guest.schedule.is_mostly_paused(now))
         return send_home(p, "checkpoints take most of its time");
     if (guest.schedule.is_in_signal_storm()) return send_home(p, "it gets signals faster than checkpoints");
     if (guest.schedule.follows_changing_input(now)) return send_home(p, "it reads files that keep changing");
@@ -165,7 +178,6 @@ bool CheckpointPlanner::checkpoint_first(Process& p, uint32_t nr, bool is_carria
     }
     if (!is_carriable || guest.misses >= 2 || has_long_call_under_way(p)) return false;
     if (checkpointer_.is_busy_with(p.pid)) return checkpointer_.stops(p.pid);
-    if (p.balanced && would_be_wasted(guest, nr)) return false;
     if (!start_within_budget(p, guest, CheckpointPurpose::before_call)) return false;
     guest.misses++;
     return true;

@@ -15,6 +15,7 @@ struct CheckpointPlannerDeps {
     ProcessTable& table_;
     JobReport& report_;
     NodeSession& session_;
+    ProcQueries& queries_;
     Protections& protections_;
     FirstCheckpoints& first_;
     Checkpointer& checkpointer_;
@@ -22,8 +23,9 @@ struct CheckpointPlannerDeps {
 
 class CheckpointPlanner : CheckpointPlannerDeps, DeputyNames {
 public:
-    explicit CheckpointPlanner(const CheckpointPlannerDeps& deps)
-        : CheckpointPlannerDeps(deps), timer_(loop_, [this] { tick(); }) {}
+    // `is_short_task` tells whether the process's task is expected to end within two seconds.
+    CheckpointPlanner(const CheckpointPlannerDeps& deps, std::function<bool(HomePid)> is_short_task)
+        : CheckpointPlannerDeps(deps), is_short_task_(std::move(is_short_task)), timer_(loop_, [this] { tick(); }) {}
 
     void join(MigrationRegistry&);
     void on_schedule_change();
@@ -39,6 +41,8 @@ private:
     };
     void ring_at(double time, double now);
     void tick();
+    [[nodiscard]] bool ends_soon(HomePid, const Protection&) const;
+    void update_budgets();
     // Returns the time of the next look.
     double tend(Process&, Protection&, double now);
     bool removes_secrets(Process&, Protection&);
@@ -47,8 +51,9 @@ private:
     bool keep_protected(Process&, Protection&);
     bool send_home(Process&, const std::string& why);
 
+    std::function<bool(HomePid)> is_short_task_;
     Alarm timer_;
-    double rings_at_ = 0, next_input_check_ = 0;
+    double rings_at_ = 0, next_check_ = 0;
     std::unordered_map<HomePid, Recall> recalls_;
 };
 

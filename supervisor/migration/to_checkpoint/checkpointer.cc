@@ -24,7 +24,9 @@ using namespace checkpoint;
 
 namespace {
 constexpr double kLeastBookedPause = 0.025;
-}
+// Home decrypts, hashes and stores pages at this rate, while the node is at work on later ones.
+constexpr double kStoredBytesPerS = 400e6;
+}  // namespace
 
 // The node knows no checkpoint of a guest that was forked there, or has come from another node. It need not send what
 // the family's store has.
@@ -80,7 +82,16 @@ Checkpointer::Attempt Checkpointer::close(HomePid pid) {
     double used_s = static_cast<double>(attempt.bytes) / bytes_per_s_;
     if (attempt.purpose != CheckpointPurpose::forced && std::max(attempt.booked_s, used_s) > kLeastBookedPause)
         protections_.ledger().book_link(monotonic_seconds(), used_s - attempt.booked_s);
+    const double pause = attempt.resumed.value_or(monotonic_seconds()) - attempt.began;
+    const double at_home = static_cast<double>(attempt.bytes) / kStoredBytesPerS;
+    if (attempt.purpose != CheckpointPurpose::forced)
+        protections_.budgets().charge(pid, pause + attempt.snapshot_cost() + at_home);
     return attempt;
+}
+
+double Checkpointer::Attempt::snapshot_cost() const {
+    const uint64_t cost_us = resumed ? hashed_bytes / kHashedBytesPerUs + bytes / kCopiedBytesPerUs : 0;
+    return static_cast<double>(cost_us) / 1e6;
 }
 
 void Checkpointer::answer(HomePid pid, const MovedFrame& outcome) {
@@ -96,7 +107,7 @@ void Checkpointer::give_up(Process& p, const std::string& why) {
         auto& guest = *protections_.find(p.pid);
         double now = monotonic_seconds();
         guest.obstacle = why;
-        guest.schedule.on_failed(now, attempt.resumed ? 0 : now - attempt.began, attempt.purpose, protections_.pool());
+        guest.schedule.on_failed(now, attempt.resumed ? 0 : now - attempt.began);
         if (guest.pages) guest.pages->abort();
         if (attempt.may_be_live) send(Cancel{p.pid, attempt.number});
         protections_.fall_back(p);
@@ -277,7 +288,7 @@ bool Checkpointer::take(const SnapshotTaken& taken) {
     double now = monotonic_seconds();
     attempt->resumed = now;
     attempt->hashed_bytes = std::min(taken.bytes_to_hash, attempt->expected_bytes);
-    guest.schedule.on_taken(now, now - attempt->began, attempt->purpose, protections_.pool());
+    guest.schedule.on_taken(now, now - attempt->began);
     guest.misses = 0;
     guest.epoch = Epoch::awaiting_pages(std::move(present(attempt->made)), std::exchange(guest.epoch, std::nullopt));
     incoming_.abort(p, "");
@@ -306,9 +317,7 @@ Checkpointer::Attempt Checkpointer::commit_pages(Process& p, bool keeps_base) {
 void Checkpointer::commit_snapshot(Process& p, bool keeps_base) {
     auto attempt = commit_pages(p, keeps_base);
     auto& guest = *protections_.find(p.pid);
-    uint64_t cost_us = attempt.hashed_bytes / kHashedBytesPerUs + attempt.bytes / kCopiedBytesPerUs;
-    guest.schedule.on_snapshot_cost(monotonic_seconds(), static_cast<double>(cost_us) / 1e6, attempt.purpose,
-                                    protections_.pool());
+    guest.schedule.on_snapshot_cost(attempt.snapshot_cost());
     guest.obstacle.clear();
     if (guest.epoch) guest.epoch->on_last_page(), guest.exposed_by = guest.exposing_call = {};
     // A command that came later wants a newer checkpoint.
@@ -323,7 +332,7 @@ void Checkpointer::commit(Process& p, bool keeps_base) {
     double now = monotonic_seconds();
     auto attempt = commit_pages(p, keeps_base);
     auto* guest = protections_.find(pid);
-    guest->schedule.on_taken(now, now - attempt.began, attempt.purpose, protections_.pool());
+    guest->schedule.on_taken(now, now - attempt.began);
     if (attempt.purpose != CheckpointPurpose::before_call && guest->mode != RecoverMode::always) guest->misses = 0;
     if (guest->epoch && (!guest->deferred.empty() || !guest->epoch->output.is_empty())) guest->misses = 0;
     guest->schedule.count_storm(guest->epoch && guest->epoch->checkpoint.calls.has_met_signal() &&

@@ -50,6 +50,9 @@ private:
         uint64_t bytes = 0, expected_bytes = 0, hashed_bytes = 0;
         bool may_be_live = false;
         std::optional<double> resumed;  // The time at which the guest went on beside its snapshot.
+
+        // What the node has spent on the snapshot since then.
+        [[nodiscard]] double snapshot_cost() const;
     };
     Attempt* receiving(HomePid, checkpoint::Number);
     bool take(const checkpoint::Declined&);

@@ -1,10 +1,8 @@
 #include "supervisor/migration/to_checkpoint/first_checkpoints.h"
 
 #include "loader/image/image_check.h"
-#include "loader/image/remote_regions.h"
 #include "loader/os/task_status.h"
 #include "loader/pages/family.h"
-#include "protocol/base/clocks.h"
 #include "protocol/base/masks.h"
 #include "protocol/base/present.h"
 #include "supervisor/base/options/job_setup.h"
@@ -13,17 +11,6 @@
 #include "supervisor/process/records/process_table.h"
 
 namespace omx {
-namespace {
-
-// The semaphores of a pool are remote memory, and each use of one exposes the worker.
-bool is_large_worker(const Protection& guest) {
-    constexpr uint64_t kLargeBytes = 16 << 20;
-    const auto& pages = present(guest.pages);
-    return guest.epoch && guest.mode != RecoverMode::always && bytes_of(pages.ranges()) > kLargeBytes &&
-           std::ranges::any_of(guest.epoch->checkpoint.image.files, [](const FileKey& key) { return is_remote(key); });
-}
-
-}  // namespace
 namespace {
 
 // An image for a node differs from one for home in these.
@@ -140,7 +127,6 @@ bool FirstCheckpoints::step(Process& p) {
     if (is_done) {
         present(guest.pages).commit(false);
         guest.base = kFirstCheckpoint;
-        if (is_large_worker(guest)) guest.schedule.expect_effects(monotonic_seconds());
     } else {
         give_up(p, guest, is_done.error().what);
     }

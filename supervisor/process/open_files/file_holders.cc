@@ -1,6 +1,8 @@
 #include "supervisor/process/open_files/file_holders.h"
 
+#include <linux/kcmp.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -8,6 +10,8 @@
 #include "loader/dump/held_files.h"
 #include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"
+#include "loader/os/task_status.h"
+#include "loader/procfs/descriptor_info.h"
 #include "loader/procfs/mapped_file_id.h"
 #include "supervisor/process/parasite/slot.h"
 
@@ -20,7 +24,31 @@ std::chrono::nanoseconds used_cpu_time() {
     return std::chrono::seconds(used.tv_sec) + std::chrono::nanoseconds(used.tv_nsec);
 }
 
+// A descriptor that has been sent is in no table until it is received.
+bool has_descriptors_in_transit(HomePid pid, const std::multimap<std::string, int>& descriptors) {
+    return std::ranges::any_of(descriptors, [pid](const auto& each) {
+        return each.first.starts_with("socket:") && DescriptorInfo(pid, each.second).number("scm_fds") > 0;
+    });
+}
+
+// For a process that shows no descriptors, as a non-dumpable or setuid one does. Those that run a command under
+// another user, such as sudo, only wait for it.
+bool may_be_hidden_relative(HomePid pid, HomePid holder) {
+    if (getpgid(pid.value) != getpgid(holder.value)) return false;
+    const TaskStatus status(pid);
+    if (status.has_ended() && status.number("Threads").value_or(1) == 1) return false;
+    return status.number("Uid") == getuid() || !std::ranges::count(ancestors_of(holder), pid);
+}
+
 }  // namespace
+
+bool may_be_same_open_file(FileHolder one, FileHolder other) {
+    auto compare = [one, other] {
+        auto order = syscall(SYS_kcmp, one.pid.value, other.pid.value, KCMP_FILE, one.fd, other.fd);
+        return order == 0 || (order < 0 && errno != EBADF && errno != ESRCH) ? "same" : "other";
+    };
+    return ask_unless_locked(HomeTid(other.pid.value), compare) != "other";
+}
 
 bool has_descriptor_of(HomeTid tid, int fd) {
     struct stat ours{};
@@ -69,6 +97,26 @@ std::string find_other_user(int fd, const std::function<bool(HomePid)>& is_in_gr
 }
 
 std::optional<std::vector<FileHolder>> HolderScan::holders_of(int ours) {
+    return search(ours, [](HomePid, const Descriptors&) { return false; });
+}
+
+// Each open file is compared while its process is looked at, because that may close it after a fork.
+bool HolderScan::is_only_holder(FileHolder holder, int ours) {
+    const auto name = link_of_descriptor(ours);
+    auto may_hold = [&](HomePid pid, const Descriptors& descriptors) {
+        if (descriptors.empty()) return may_be_hidden_relative(pid, holder.pid);
+        auto is_other_holder = [&](const auto& each) {
+            const bool is_holder = pid == holder.pid && each.second == holder.fd;
+            return !is_holder && may_be_same_open_file({HomePid(getpid()), ours}, {pid, each.second});
+        };
+        const auto [first, end] = descriptors.equal_range(name);
+        return std::any_of(first, end, is_other_holder) || has_descriptors_in_transit(pid, descriptors);
+    };
+    return search(ours, may_hold) && name == link_of_descriptor(ours);
+}
+
+std::optional<std::vector<FileHolder>> HolderScan::search(
+    int ours, const std::function<bool(HomePid, const Descriptors&)>& spoils) {
     constexpr int kTimePerScanTime = 50;
     constexpr std::chrono::seconds kAdvance{5};
     const auto now = std::chrono::steady_clock::now();
@@ -80,10 +128,10 @@ std::optional<std::vector<FileHolder>> HolderScan::holders_of(int ours) {
         if (pid.value == getpid()) return false;
         const auto descriptors = descriptors_unless_locked(HomeTid(pid.value));
         for (auto [at, end] = descriptors.equal_range(name); at != end; ++at) holders.push_back({pid, at->second});
-        return false;
+        return spoils(pid, descriptors);
     });
     paid_at_ = std::max(paid_at_, now) + kTimePerScanTime * (used_cpu_time() - before);
-    if (outcome == HolderSearch::incomplete || name != link_of_descriptor(ours)) return std::nullopt;
+    if (outcome != HolderSearch::none || name != link_of_descriptor(ours)) return std::nullopt;
     return holders;
 }
 

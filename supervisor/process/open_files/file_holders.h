@@ -2,6 +2,7 @@
 #pragma once
 #include <chrono>
 #include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -15,6 +16,8 @@ struct FileHolder {
     int fd = -1;
 };
 
+// False only if the two descriptors surely have different open files.
+bool may_be_same_open_file(FileHolder, FileHolder other);
 // Whether that thread has a descriptor of the open file `fd`, or, if the file has no name, any descriptor of the file.
 bool has_descriptor_of(HomeTid, int fd);
 // Whether any process but `owner` may have mapped the file.
@@ -28,8 +31,16 @@ class HolderScan {
 public:
     // Other processes' descriptors with the same name in /proc. Nothing if they are not known.
     std::optional<std::vector<FileHolder>> holders_of(int ours);
+    // Whether no other process has this open file, and the holder has it once. `ours` is a copy. False if that is not
+    // known.
+    bool is_only_holder(FileHolder, int ours);
 
 private:
+    using Descriptors = std::multimap<std::string, int>;
+    // `spoils` sees each process, and ends the search without a result by returning true.
+    std::optional<std::vector<FileHolder>> search(int ours,
+                                                  const std::function<bool(HomePid, const Descriptors&)>& spoils);
+
     std::chrono::steady_clock::time_point paid_at_;
 };
 

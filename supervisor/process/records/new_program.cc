@@ -145,7 +145,7 @@ std::string program_of(HomePid pid) {
     return first_line(fmt::format("/proc/{}/comm", pid.value));
 }
 
-Judgement judge_new_program(HomePid pid, bool privileged, LeakCheckers& leak_checkers, bool was_away) {
+Judgement judge_new_program(HomePid pid, const std::string& program, bool privileged, LeakCheckers& leak_checkers, bool was_away) {
     auto link = fmt::format("/proc/{}/exe", pid.value);
     auto served = has_seen_file_servers() ? served_program_of(pid) : std::nullopt;
     UniqueFd executable(open(link.c_str(), (served ? O_PATH : O_RDONLY) | O_CLOEXEC));
@@ -156,7 +156,6 @@ Judgement judge_new_program(HomePid pid, bool privileged, LeakCheckers& leak_che
     auto how = raised_by(executable.get(), pid, served);
     if (!privileged && !how.empty())
         return {Hold::exec_again, fmt::format("it gets privileges ({}), which no traced process gets", how)};
-    auto program = program_of(pid);
     if (sets_up_containers(program)) return {Hold::keep, "it sets up a container at home", !how.empty()};
     if (traces_others(program)) return {Hold::let_go, "it traces others, which no traced process's children let it"};
     if (served && !served->is_read)

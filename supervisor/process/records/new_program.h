@@ -24,7 +24,7 @@ std::string program_of(HomePid);
 
 // `privileged`: the supervisor may trace anybody, so that the kernel takes nothing from who it traces.
 // `was_away`: then it can't be bound to home, or it would have come home for that.
-Judgement judge_new_program(HomePid, bool privileged, LeakCheckers&, bool was_away);
+Judgement judge_new_program(HomePid, const std::string& program, bool privileged, LeakCheckers&, bool was_away);
 // A compiler that is to build for the CPU that it runs on, as with -march=native.
 Judgement judge_arguments(HomePid, AddressRange arguments);
 

@@ -116,7 +116,7 @@ bool LibcPatch::plan_site(const StaticSite& site, size_t entry_number) {
     return true;
 }
 
-std::optional<LibcPatch> LibcPatch::plan(TraceeMemory& memory, const std::vector<MapsEntry>& maps) {
+std::optional<LibcPatch> LibcPatch::plan(HomeTid tid, const std::vector<MapsEntry>& maps) {
     LibcPatch patch;
     std::vector<uint64_t> bases;
     for (const auto& mapping : maps) {
@@ -125,7 +125,8 @@ std::optional<LibcPatch> LibcPatch::plan(TraceeMemory& memory, const std::vector
         if (is_libc || mapping.path.contains("/ld-linux-x86-64.so"))
             patch.libc_ranges_.push_back({mapping.start, mapping.end});
     }
-    if (bases.size() != 1 || memory.is_served(GuestAddr(bases[0]), 1)) return std::nullopt;
+    if (bases.size() != 1 || TraceeMemory(tid).is_served(GuestAddr(bases[0]), 1)) return std::nullopt;
+    ProcessMemory memory(tid);
     auto functions = find_functions(memory, bases[0]);
     if (functions.empty()) return std::nullopt;
     if (patch.find_applied(memory, functions) ||

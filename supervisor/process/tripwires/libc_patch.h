@@ -9,7 +9,7 @@ namespace omx {
 class LibcPatch {
 public:
     // It gives nothing unless the process has one glibc, of 2.34 or later, all of whose functions can be patched.
-    static std::optional<LibcPatch> plan(TraceeMemory&, const std::vector<MapsEntry>&);
+    static std::optional<LibcPatch> plan(HomeTid, const std::vector<MapsEntry>&);
     // The same for a program that is linked statically. Its reads and waits get no check.
     static std::optional<LibcPatch> plan_static(TraceeMemory&, const std::vector<MapsEntry>&, const Vdsos&);
     static bool has_checks_at(ProcessMemory&, uint64_t page);

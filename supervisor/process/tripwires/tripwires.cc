@@ -155,7 +155,7 @@ bool Tripwires::arm_if_due(DeputyThread& t, const user_regs_struct& regs, const 
     next_try_ = calls_ + (calls_ / 2 | 1);
     TraceeMemory memory(t.tid);
     auto maps = maps_of(t.tid);
-    auto patch = LibcPatch::plan(memory, maps);
+    auto patch = LibcPatch::plan(t.tid, maps);
     is_static_ = !patch && needs_only_own_time();
     if (is_static_) patch = LibcPatch::plan_static(memory, maps, vdsos_of(t.tid));
     if (!patch || has_foreign_sites(t.tid, *patch) || tracee::intercepts_own_calls(t.tid) ||

@@ -66,9 +66,9 @@ void MpiPrograms::set_up_launch(DeputyProcess& p) {
     });
 }
 
-void MpiPrograms::tell_if_ranks_stay_home(const DeputyProcess& p) {
+void MpiPrograms::tell_if_ranks_stay_home(const DeputyProcess& p, ExecutedProgram& program) {
     if (!p.steering.is_wide || !p.balanced) return;
-    const auto parent = parent_of(p.pid);
+    const auto parent = program.status().pid("PPid");
     if (parent == last_launcher_ || !starts_ranks(program_of(parent))) return;
     const auto of_open_mpi = variable_of(p.pid, "OMPI_COMM_WORLD_LOCAL_SIZE");
     const auto ranks = of_open_mpi.empty() ? variable_of(p.pid, "MPI_LOCALNRANKS") : of_open_mpi;

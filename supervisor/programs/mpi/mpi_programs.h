@@ -5,6 +5,7 @@
 #include "loader/blobs.h"
 #include "loader/mpi/ucx_over_tcp.h"
 #include "supervisor/process/records/deputies.h"
+#include "supervisor/process/records/executed_program.h"
 #include "supervisor/process/records/program_fact.h"
 #include "supervisor/programs/mpi/mpi_symbols.h"
 #include "supervisor/programs/wide/library_file.h"
@@ -27,7 +28,7 @@ public:
     // it adds to $LD_PRELOAD and decides whether a launch is wide.
     void preload_library(const DeputyProcess&);
     void set_up_launch(DeputyProcess&);
-    void tell_if_ranks_stay_home(const DeputyProcess&);
+    void tell_if_ranks_stay_home(const DeputyProcess&, ExecutedProgram&);
 
 private:
     WidePrograms& wide_;

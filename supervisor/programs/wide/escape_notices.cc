@@ -29,11 +29,11 @@ constexpr std::array kNotices{
 
 }  // namespace
 
-void EscapeNotices::on_exec(const DeputyProcess& p, const Judgement& judged) {
+void EscapeNotices::on_exec(const DeputyProcess& p, ExecutedProgram& program, const Judgement& judged) {
     if (setup_.node_name.empty() && setup_.daemon.empty()) return;
     // Without --wide, a script's output stays that of its command.
     if (!p.steering.is_wide && !isatty(setup_.messages.get())) return;
-    auto server = outside_server_of(p.pid, judged.hold == Hold::exec_again);
+    auto server = outside_server_of(p.pid, program.status().name(), judged.hold == Hold::exec_again);
     const auto* notice = std::ranges::find(kNotices, server, &Advice::server);
     if (notice != kNotices.end()) say(std::string(notice->text));
 }

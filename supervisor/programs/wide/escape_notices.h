@@ -4,6 +4,7 @@
 #include <set>
 
 #include "supervisor/process/records/deputies.h"
+#include "supervisor/process/records/executed_program.h"
 
 namespace omx {
 
@@ -12,7 +13,7 @@ public:
     EscapeNotices(const JobSetup& setup, JobReport& report) : setup_(setup), report_(report) {}
 
     // The process is stopped behind its exec.
-    void on_exec(const DeputyProcess&, const Judgement&);
+    void on_exec(const DeputyProcess&, ExecutedProgram&, const Judgement&);
     // Says a line for the job, which may be another supervisor's, unless it repeats a notice.
     void say(const std::string& line);
 

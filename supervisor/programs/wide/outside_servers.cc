@@ -74,14 +74,13 @@ bool uses_outside_screen(HomePid client) {
 
 }  // namespace
 
-OutsideServer outside_server_of(HomePid pid, bool is_detached) {
+OutsideServer outside_server_of(HomePid pid, std::string_view name, bool is_detached) {
     using enum OutsideServer;
-    auto name = read_proc_file(fmt::format("/proc/{}/comm", pid.value));
-    if (name == "tmux\n" && uses_outside_tmux(pid)) return tmux;
-    if (name == "screen\n" && is_detached) return privileged_screen;
-    if (name == "screen\n" && uses_outside_screen(pid)) return screen;
-    return (name == "docker\n" || name == "docker-compose\n") && gives_docker_work(records_of(pid, "cmdline")) ? docker
-                                                                                                               : none;
+    if (name == "tmux" && uses_outside_tmux(pid)) return tmux;
+    if (name == "screen" && is_detached) return privileged_screen;
+    if (name == "screen" && uses_outside_screen(pid)) return screen;
+    return (name == "docker" || name == "docker-compose") && gives_docker_work(records_of(pid, "cmdline")) ? docker
+                                                                                                           : none;
 }
 
 }  // namespace omx

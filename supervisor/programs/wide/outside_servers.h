@@ -9,6 +9,6 @@ namespace omx {
 enum class OutsideServer : uint8_t { none, tmux, screen, privileged_screen, docker };
 
 // The process is stopped behind its exec. `is_detached`: it leaves the job, to get its privileges.
-OutsideServer outside_server_of(HomePid, bool is_detached);
+OutsideServer outside_server_of(HomePid, std::string_view name, bool is_detached);
 
 }  // namespace omx

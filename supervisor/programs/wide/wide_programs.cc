@@ -6,12 +6,12 @@
 #include <algorithm>
 
 #include "loader/os/scheduling.h"
-#include "loader/os/task_status.h"
 #include "loader/wide/wide.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/os/raised_limit.h"
 #include "supervisor/links/group/supervisor_group.h"
 #include "supervisor/process/records/departure.h"
+#include "supervisor/process/records/program_traits.h"
 #include "supervisor/programs/wide/widening.h"
 
 namespace omx {
@@ -20,8 +20,8 @@ namespace {
 unsigned cpu_count_of(HomeTid tid) { return static_cast<unsigned>(allowed_cpus(tid).size()); }
 
 // R pins in a package, and OpenMP's library does if it is given the CPUs' numbers.
-bool may_pin_in_library(HomePid pid, const InitialStack& stack) {
-    return program_of(pid).ends_with("/exec/R") || stack.variable("GOMP_CPU_AFFINITY");
+bool may_pin_in_library(const std::string& program, const InitialStack& stack) {
+    return program.ends_with("/exec/R") || stack.variable("GOMP_CPU_AFFINITY");
 }
 
 // R has 128 connections, and marks the commands through which it counts.
@@ -41,11 +41,12 @@ unsigned usable_within_descriptor_limit(HomePid pid) {
 
 struct WidePrograms::Needs {
     CpuQuery query;
-    bool sizes_pool, may_leave;
+    bool sizes_pool, may_leave, may_pin;
     bool gets_variable;  // An environment that has been cleared stays so.
 };
 
-JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, const Judgement& judged, JobPolicy::AfterExec stop) {
+JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, ExecutedProgram& executed, const Judgement& judged,
+                                           JobPolicy::AfterExec stop) {
     if (judged.hold == Hold::exec_again || judged.hold == Hold::let_go) return stop;
     HomeTid tid(p.pid.value);
     ProcessMemory memory(tid);
@@ -53,7 +54,7 @@ JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, const Judgement& ju
     const bool was_wide = p.steering.is_wide;
     const bool has_variable = stack && !stack->variable(kCpusVariable).value_or("").empty();
     if (!was_wide && !has_variable && !policy_.rules().policy.has_program_rules()) return stop;
-    const ProgramName program{program_of(p.pid), std::string(TaskStatus(p.pid).name())};
+    const ProgramName program{executed.path(), std::string(executed.status().name())};
     const auto rules = rules_for(policy_.rules().policy, program, geteuid());
     p.steering.is_wide = rules.is_wide.value_or(was_wide || has_variable);
     p.steering.has_chosen_cpus |= program.name == "taskset";
@@ -62,9 +63,14 @@ JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, const Judgement& ju
     ExecAdditions additions(injector_, p.pid, stop);
     if (p.steering.is_wide) {
         const auto query = cpu_query_of(program, stack->arguments());
+        const bool sizes_pool = rules.sizes_pool.value_or(query != CpuQuery::none);
+        // Most programs only pass the number on, and are spared the search for rarer obstacles.
+        const bool is_bound = sizes_pool || is_interpreter(executed.path()) ? !may_leave(p.pid, true)
+                                                                            : executed.status().has_filter_of_its_own();
         const Needs needs{.query = query,
-                          .sizes_pool = rules.sizes_pool.value_or(query != CpuQuery::none),
-                          .may_leave = judged.reason.empty(),
+                          .sizes_pool = sizes_pool,
+                          .may_leave = judged.reason.empty() && !is_bound,
+                          .may_pin = may_pin_in_library(executed.path(), *stack),
                           .gets_variable = has_variable || !was_wide};
         widen(p, needs, *stack, additions);
     } else {
@@ -75,7 +81,7 @@ JobPolicy::AfterExec WidePrograms::on_exec(DeputyProcess& p, const Judgement& ju
 }
 
 void WidePrograms::widen(DeputyProcess& p, const Needs& needs, InitialStack& stack, ExecAdditions& additions) {
-    const auto [query, sizes_pool, may_leave, gets_variable] = needs;
+    const auto [query, sizes_pool, may_leave, may_pin, gets_variable] = needs;
     // Other programs do not wait for the daemon again.
     if (sizes_pool || next_listing_ == 0) list_nodes(p);
     // A script may have counted before a node left, and under another supervisor.
@@ -93,14 +99,13 @@ void WidePrograms::widen(DeputyProcess& p, const Needs& needs, InitialStack& sta
     Widening widening(p.pid, stack, p.steering.denies_paths ? nullptr : &library_, additions, most_cpus);
     if (sizes_pool && cpus > own) return widening.answer(query, cpus);
     // Another program may have counted for it. An interpreter may have its call in a library.
-    const bool pins = query == CpuQuery::c_library || query == CpuQuery::pytest || may_pin_in_library(p.pid, stack) ||
-                      sets_affinity_.of(p.pid);
+    const bool pins = query == CpuQuery::c_library || query == CpuQuery::pytest || may_pin || sets_affinity_.of(p.pid);
     if (pins && has_added_cpus) widening.preload(OMX_WIDE_NO_CODE, most_cpus);
 }
 
 unsigned WidePrograms::cpus_for(DeputyProcess& p) {
     list_nodes(p);
-    return cpus_by_last_list(p);
+    return may_leave(p.pid, true) ? cpus_by_last_list(p) : 0;
 }
 
 void WidePrograms::list_nodes(const DeputyProcess& p) {
@@ -118,7 +123,7 @@ unsigned WidePrograms::cpus_by_last_list(DeputyProcess& p) {
     if (is_restricted || p.steering.has_chosen_cpus) return 0;
     const auto rules = policy_.for_balancer(p);
     const bool is_kept = p.balanced && (rules.locked || rules.bound == Bound::io);
-    if (is_kept || !rules.stays.empty() || !may_leave(p.pid, true)) return 0;
+    if (is_kept || !rules.stays.empty()) return 0;
     uint64_t cpus = cpus_of_job(p, rules);
     for (const auto& budget : rules.budgets) cpus = std::min(cpus, own + budget.processes);
     return cpus > own ? static_cast<unsigned>(cpus) : 0;

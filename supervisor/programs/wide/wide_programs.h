@@ -3,7 +3,7 @@
 #pragma once
 #include "loader/blobs.h"
 #include "protocol/cluster/daemon_messages.h"
-#include "supervisor/process/records/new_program.h"
+#include "supervisor/process/records/executed_program.h"
 #include "supervisor/process/records/program_fact.h"
 #include "supervisor/programs/policy/job_policy.h"
 #include "supervisor/programs/wide/library_file.h"
@@ -20,7 +20,7 @@ public:
         : setup_(setup), group_(group), injector_(injector), policy_(policy) {}
 
     // The process is stopped behind its exec, at `stop`. Returns where that has left it.
-    JobPolicy::AfterExec on_exec(DeputyProcess&, const Judgement&, JobPolicy::AfterExec stop);
+    JobPolicy::AfterExec on_exec(DeputyProcess&, ExecutedProgram&, const Judgement&, JobPolicy::AfterExec stop);
     // The CPUs that its program is to count. 0: it sees what it would see without --wide.
     unsigned cpus_for(DeputyProcess&);
 

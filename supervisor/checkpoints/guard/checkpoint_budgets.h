@@ -1,0 +1,66 @@
+// Keeps each process's checkpoints within a share of its CPU time (docs/internals/checkpoints.md#the-budget-of-time).
+// An account lasts as long as its process. Times are seconds. It does no I/O.
+#pragma once
+#include <algorithm>
+#include <set>
+#include <unordered_map>
+
+#include "protocol/base/types.h"
+
+namespace omx {
+
+class CheckpointBudgets {
+public:
+    static constexpr double kShare = 0.05;
+    struct Balance {
+        double earned = 0, spent = 0;
+    };
+
+    // `seconds` is all that the process has used, at home and on nodes.
+    void note_cpu_time(HomePid pid, double seconds) {
+        auto& earned = accounts_[pid].balance.earned;
+        earned = std::max(earned, kShare * seconds);
+    }
+    void note_fork(HomePid parent, HomePid child) {
+        accounts_[parent].children.insert(child);
+        accounts_[child] = {.parent = parent};
+    }
+    void forget(HomePid pid) {
+        const auto gone = accounts_.extract(pid);
+        const auto parent = gone ? accounts_.find(gone.mapped().parent) : accounts_.end();
+        if (parent != accounts_.end()) parent->second.children.erase(pid);
+    }
+
+    [[nodiscard]] double credit(HomePid pid) const { return balance(pid).earned - balance(pid).spent; }
+    // A shell that waits for its command earns nothing, but the job needs both to outlive the node.
+    [[nodiscard]] double credit_with_descendants(HomePid pid) const { return credit(richest_from(pid)); }
+    void charge(HomePid pid, double cost) {
+        accounts_[credit(pid) >= cost ? pid : richest_from(pid)].balance.spent += cost;
+    }
+
+    // These pass an account to the process's next supervisor.
+    [[nodiscard]] Balance balance(HomePid pid) const {
+        const auto found = accounts_.find(pid);
+        return found == accounts_.end() ? Balance() : found->second.balance;
+    }
+    void set_balance(HomePid pid, Balance balance) { accounts_[pid].balance = balance; }
+
+private:
+    struct Account {
+        Balance balance;
+        HomePid parent;
+        std::set<HomePid> children;
+    };
+    [[nodiscard]] HomePid richest_from(HomePid pid) const {
+        const auto found = accounts_.find(pid);
+        if (found == accounts_.end()) return pid;
+        auto richest = pid;
+        for (auto child : found->second.children)
+            if (auto best = richest_from(child); credit(best) > credit(richest)) richest = best;
+        return richest;
+    }
+
+    std::unordered_map<HomePid, Account> accounts_;
+};
+
+}  // namespace omx
