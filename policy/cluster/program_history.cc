@@ -24,8 +24,14 @@ ProgramHistory::Program& ProgramHistory::touch(const std::string& key) {
     return program;
 }
 
-void ProgramHistory::record(const std::string& key, const ProgramRun& run) {
+void ProgramHistory::record(const std::string& key, ProgramRun run, bool was_on_node) {
     auto& program = touch(key);
+    if (was_on_node && run.cpu_s >= kMinCpuS) program.on_node = run;
+    if (const auto& measured = program.on_node; measured && !was_on_node) {
+        const float scale = run.cpu_s / measured->cpu_s;
+        run.calls = std::min(run.calls, scale * measured->calls);
+        run.bytes = std::min(run.bytes, scale * measured->bytes);
+    }
     if (std::exchange(program.is_guess, false) || program.runs.size() == kRunsKept)
         program.runs.erase(program.runs.begin());
     program.runs.push_back(run);

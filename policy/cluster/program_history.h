@@ -10,9 +10,11 @@ class ProgramHistory {
 public:
     static constexpr size_t kMaxPrograms = 1024, kRunsKept = 9;
     // A shorter task gains less on a node than its start there costs.
-    static constexpr float kMinCpuS = 0.05F;
+    static constexpr float kMinCpuS = 0.03F;
 
-    void record(const std::string& key, const ProgramRun&);
+    // The round trips and bytes of a run at home are a guess, which knows nothing of a node's caches. So they count
+    // only up to the rates of the last run on a node.
+    void record(const std::string& key, ProgramRun, bool was_on_node = false);
     // Only later runs say how much memory it needs.
     void forget_memory(const std::string& key);
     void forget_all_with(const std::string& prefix);
@@ -30,6 +32,7 @@ public:
 private:
     struct Program {
         std::vector<ProgramRun> runs;
+        std::optional<ProgramRun> on_node;
         bool is_guess = false;
         uint64_t used = 0;
     };

@@ -55,6 +55,15 @@ bool waits_for_cpu(const TaskRequest& request, const Rivals& rivals, const Site&
     return unmoved_s < kPatienceS || (!request.is_known && !request.is_stated && rivals.are_growing);
 }
 
+// Each task comes with work that only home can do and that the queue does not count: a dispatcher, shells, small
+// programs and calls. Behind very short tasks on a crowded home that work starves, and the nodes wait for it.
+float load_around_tasks(const TaskRequest& request, const Site& home) {
+    constexpr float kWorkAroundS = 0.1F, kLongS = 0.5F, kMostPerCpu = 1.5F;
+    const float cpu_s = request.run.cpu_s;
+    if (!request.is_known || cpu_s <= 0 || cpu_s > kLongS || home.peak_load <= home.cpus + 0.5F) return 0;
+    return home.cpus * std::min(kWorkAroundS / cpu_s, kMostPerCpu);
+}
+
 float workers_at(NodeId place, const Rivals& rivals) {
     auto found = rivals.workers.find(place);
     return found == rivals.workers.end() ? 0 : found->second;
@@ -158,6 +167,7 @@ PlannedMove TaskQueue::place(const Job& job, const TaskRequest& request, std::sp
         if (node.id == rivals.pipeline_place) node.promised_bytes -= request.usual_bytes;
     }
     sites[kHomeSite].usable = home == Home::room;
+    sites[kHomeSite].load += load_around_tasks(request, sites[kHomeSite]);
     auto work = workload_of(request);
     work.pipeline = running_.layout_around(request.own_pipes, sites);
     work.stage = 1;

@@ -13,15 +13,16 @@ struct TaskRecord {
     bool is_fork = true;       // It has executed no program.
     bool has_forked = false;   // It probably waits for its children.
     bool is_parallel = false;  // It has had several children at once.
-    bool has_ended_children = false;
-    bool is_short = false;  // It is expected to end within two seconds, or is a part of a task that is.
+    bool is_short = false;     // It is expected to end within two seconds, or is a part of a task that is.
     uint32_t children = 0;
     // A row is the forks of one parent since the last exec or end among its children.
     uint32_t row_length = 0, place_in_row = 0;
     double began = 0;
     std::optional<float> demand;  // Its runnable threads, once they have been measured.
     float cpu_before_s = 0;       // Of its earlier programs and their descendants.
-    ProgramRun descendants;       // Those that have ended.
+    // The CPU time of its longest child since its last exec. Empty if no child of the process has ended.
+    std::optional<float> longest_child_s;
+    ProgramRun descendants;  // Those that have ended.
 };
 
 struct TaskEnded {
@@ -30,6 +31,7 @@ struct TaskEnded {
     ProgramRun run;                     // With its descendants.
     std::optional<ProgramRun> process;  // What its parent inherits. Empty: the process goes on with another program.
     HomePid queued;                     // Its pid, if it has passed the queue and has exited.
+    bool was_on_node = false;
 };
 
 }  // namespace omx

@@ -109,7 +109,8 @@ ProgramRun run_at_home(HomePid pid, float cpu_s) {
     constexpr int kChildrensFaults = 11, kChildrensSystem = 17;
     TaskStat stat(pid);
     auto io = IoCounters::of(pid);
-    double system_s = ticks_in_seconds(stat[TaskStat::system] + stat[kChildrensSystem]);
+    // One tick may be chance, and would stand for thousands of calls.
+    double system_s = ticks_in_seconds(stat[TaskStat::system] + stat[kChildrensSystem]) - ticks_in_seconds(1);
     auto faults = static_cast<double>(stat[TaskStat::minor_faults] + stat[kChildrensFaults]);
     // Tasks share the pages of mapped files, which the kernel counts as available.
     TaskStatus status(pid);

@@ -48,7 +48,7 @@ void Dispatcher::join(MigrationRegistry& registry) {
                       [this](Process& parent, Process& child) {
                           if (!parent.balanced) return;
                           tasks_.on_fork(parent.pid, child.pid, monotonic_seconds());
-                          if (tasks_.find(parent.pid)->has_ended_children) recall_dispatcher(parent.pid);
+                          if (tasks_.find(parent.pid)->longest_child_s) recall_dispatcher(parent.pid);
                       },
                   .forget =
                       [this](Process& p, ProgramEnd end) {
@@ -96,7 +96,7 @@ void Dispatcher::on_exit(const Process& p, ProgramRun run) {
             // A fast machine fills much memory in that time, and tasks that seem small would skip the queue.
             run.memory_bytes = std::max(run.memory_bytes, run_at_home(p.pid, all_s).memory_bytes);
         }
-        report(tasks_.on_exit(p.pid, run));
+        report(tasks_.on_exit(p.pid, run, p.state.is_remote()));
         forecasts_.forget_children_of(p.pid);
         // Its parent may start the next task as soon as it has exited.
         role_.publish();

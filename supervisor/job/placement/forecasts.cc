@@ -36,11 +36,11 @@ ProgramHistory& Forecasts::programs() {
 }
 
 void Forecasts::record(const TaskEnded& ended) {
-    siblings_.record(sibling_key(ended.parent, ended.key), ended.run);
+    siblings_.record(sibling_key(ended.parent, ended.key), ended.run, ended.was_on_node);
     // The largest run counts, which would otherwise pass from job to job for ever.
     auto& all = programs();
     if (ended.run.cpu_s >= ProgramHistory::kMinCpuS && inherited_.erase(ended.key)) all.forget_memory(ended.key);
-    all.record(ended.key, ended.run);
+    all.record(ended.key, ended.run, ended.was_on_node);
     guessed_.erase(ended.key);
 }
 

@@ -59,14 +59,15 @@ void QueueClient::end(HomePid pid) {
     if (serial_ > 0) send({.ended = {pid.value}, .memory = held_.empty() ? JobMemory() : measure_memory()});
 }
 
-JobMemory QueueClient::measure_memory() const {
+JobMemory QueueClient::measure_memory() {
+    measured_ = monotonic_seconds();
     auto status = memory_status(held_.empty() ? HomePid(getpid()) : held_.begin()->first);
     return {static_cast<float>(status.total), static_cast<float>(status.available),
             static_cast<float>(status.free_swap), status.domain};
 }
 
 void QueueClient::look(std::vector<int32_t> asleep) {
-    constexpr double kAnswerS = 2, kHeartbeatS = 5;
+    constexpr double kAnswerS = 2, kHeartbeatS = 5, kMeasureEveryS = 0.02;
     double now = monotonic_seconds();
     if (!stand_in_) {
         auto is_overdue = [&](const auto& each) {
@@ -78,6 +79,7 @@ void QueueClient::look(std::vector<int32_t> asleep) {
         }
         if (now - heard_ > kHeartbeatS / 2) channel_.send({DaemonGreeting{}});
     }
+    if (asleep.empty() && !stand_in_ && now - measured_ < kMeasureEveryS) return;
     auto memory = measure_memory();
     bool has_changed = std::abs(memory.available - told_memory_.available) > std::max(kMib, memory.available / 100);
     if (has_changed || !asleep.empty() || stand_in_) send({.asleep = std::move(asleep), .memory = memory});

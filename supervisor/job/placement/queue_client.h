@@ -44,7 +44,7 @@ private:
     void repeat_all();
     void on_verdict(const TaskVerdict&);
     void pass_on_verdicts();
-    [[nodiscard]] JobMemory measure_memory() const;
+    JobMemory measure_memory();
 
     const std::string& daemon_;
     Hooks hooks_;
@@ -55,7 +55,7 @@ private:
     std::vector<TaskVerdict> verdicts_;  // Of the stand-in.
     JobMemory told_memory_;
     uint64_t serial_ = 0;
-    double heard_ = 0;
+    double heard_ = 0, measured_ = 0;
     Alarm passing_;
 };
 

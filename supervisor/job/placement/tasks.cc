@@ -72,20 +72,27 @@ std::optional<TaskEnded> Tasks::on_exec(HomePid pid, std::string key, float cpu_
     task.began = now;
     task.demand.reset();
     task.cpu_before_s = cpu_s;
+    if (task.longest_child_s) task.longest_child_s = 0;
     return tells ? std::optional(std::move(ended)) : std::nullopt;
 }
 
-std::optional<TaskEnded> Tasks::on_exit(HomePid pid, const ProgramRun& whole) {
+std::optional<TaskEnded> Tasks::on_exit(HomePid pid, const ProgramRun& whole, bool is_on_node) {
     auto entry = records_.extract(pid);
     if (!entry) return std::nullopt;
     auto& task = entry.mapped();
     auto process = whole;
     add_run(process, task.descendants);
     auto run = process;
-    // It would take all its children to one node, so it counts as too short to leave.
-    run.cpu_s = task.is_parallel ? 0 : std::max(0.0F, run.cpu_s - task.cpu_before_s);
-    if (task.is_parallel) run.memory_bytes = whole.memory_bytes;
-    return TaskEnded{std::move(task.key), task.parent, run, process, task.is_queued ? pid : HomePid()};
+    run.cpu_s = std::max(0.0F, run.cpu_s - task.cpu_before_s);
+    // It counts as too short to leave if it would take all its children to one node, or if one child can go in its
+    // place, as a compiler's main pass does. Each further process on a node costs more than such a rest gains.
+    const float child_s = task.longest_child_s.value_or(0);
+    const bool is_wrapper = child_s >= ProgramHistory::kMinCpuS && run.cpu_s - child_s < 2 * ProgramHistory::kMinCpuS;
+    if (task.is_parallel || is_wrapper) {
+        run.cpu_s = 0;
+        run.memory_bytes = whole.memory_bytes;
+    }
+    return TaskEnded{std::move(task.key), task.parent, run, process, task.is_queued ? pid : HomePid(), is_on_node};
 }
 
 void Tasks::on_child_ended(const TaskEnded& ended) {
@@ -95,7 +102,7 @@ void Tasks::on_child_ended(const TaskEnded& ended) {
     task.row_length = 0;
     if (!ended.process) return;
     task.children -= task.children > 0 ? 1 : 0;
-    task.has_ended_children = true;
+    task.longest_child_s = std::max(task.longest_child_s.value_or(0), ended.process->cpu_s);
     add_run(task.descendants, *ended.process);
     task.descendants.calls += kCallsPerChild;
 }

@@ -24,7 +24,7 @@ public:
     // `cpu_s` is what the process itself has used in all. Returns the task that this ends, if it tells anything.
     std::optional<TaskEnded> on_exec(HomePid, std::string key, float cpu_s, double now);
     // `whole` is what the process has used in all, without the descendants that `on_child_ended` has counted.
-    std::optional<TaskEnded> on_exit(HomePid, const ProgramRun& whole);
+    std::optional<TaskEnded> on_exit(HomePid, const ProgramRun& whole, bool is_on_node = false);
     void on_child_ended(const TaskEnded&);
     void on_measured(HomePid, float demand, double now);
 

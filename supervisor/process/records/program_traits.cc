@@ -47,9 +47,11 @@ void for_each_proc_path(int file, const std::function<void(std::string_view)>& l
 ProgramTraits::Traits read_traits(int file, bool is_library) {
     constexpr std::array kUsageCalls{"getrusage\0"sv, "times\0"sv, "wait3\0"sv, "wait4\0"sv, "\0clock\0"sv};
     constexpr std::array kProcessLibraries{"libproc"sv, "libgtop"sv, "libstatgrab"sv};
-    constexpr std::array kNoProcess{"/self"sv,    "/thread-self"sv, "/sys"sv,     "/meminfo"sv, "/cpuinfo"sv,
-                                    "/mounts"sv,  "/filesystems"sv, "/loadavg"sv, "/stat"sv,    "/uptime"sv,
-                                    "/version"sv, "/net"sv,         "ess"sv,      "edure"sv};
+    constexpr std::array kNoProcess{"/self"sv, "/thread-self"sv, "/sys"sv, "/meminfo"sv, "/cpuinfo"sv, "/mounts"sv,
+                                    "/filesystems"sv, "/loadavg"sv, "/stat"sv, "/uptime"sv, "/version"sv, "/net"sv,
+                                    "ess"sv, "edure"sv,
+                                    // libbacktrace, which is a part of GCC's programs, names these for other systems.
+                                    "/curproc"sv, "/%ld/object/"sv};
     ProgramTraits::Traits traits{names_any(file, kUsageCalls), names_any(file, kProcessLibraries)};
     if (!is_library) {
         // A static program shows none of its calls.
