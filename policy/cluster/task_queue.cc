@@ -57,10 +57,11 @@ bool waits_for_cpu(const TaskRequest& request, const Rivals& rivals, const Site&
 
 // Each task comes with work that only home can do and that the queue does not count: a dispatcher, shells, small
 // programs and calls. Behind very short tasks on a crowded home that work starves, and the nodes wait for it.
-float load_around_tasks(const TaskRequest& request, const Site& home) {
+float load_around_tasks(const TaskRequest& request, const Rivals& rivals, const Site& home) {
     constexpr float kWorkAroundS = 0.1F, kLongS = 0.5F, kMostPerCpu = 1.5F;
     const float cpu_s = request.run.cpu_s;
-    if (!request.is_known || cpu_s <= 0 || cpu_s > kLongS || home.peak_load <= home.cpus + 0.5F) return 0;
+    const bool is_in_stream = request.is_known && rivals.siblings > 0 && cpu_s > 0 && cpu_s <= kLongS;
+    if (!is_in_stream || home.peak_load <= home.cpus + 0.5F) return 0;
     return home.cpus * std::min(kWorkAroundS / cpu_s, kMostPerCpu);
 }
 
@@ -167,7 +168,7 @@ PlannedMove TaskQueue::place(const Job& job, const TaskRequest& request, std::sp
         if (node.id == rivals.pipeline_place) node.promised_bytes -= request.usual_bytes;
     }
     sites[kHomeSite].usable = home == Home::room;
-    sites[kHomeSite].load += load_around_tasks(request, sites[kHomeSite]);
+    sites[kHomeSite].load += load_around_tasks(request, rivals, sites[kHomeSite]);
     auto work = workload_of(request);
     work.pipeline = running_.layout_around(request.own_pipes, sites);
     work.stage = 1;

@@ -8,6 +8,8 @@ namespace omx::checkpoint {
 
 // Home numbers the checkpoints of a link, from 1.
 using Number = uint64_t;
+// The image with which a guest has come from home. No checkpoint that a node takes has this number.
+constexpr Number kFirstNumber = 1;
 constexpr uint64_t kNoLimit = ~uint64_t{0};
 // Both ends estimate a checkpoint's cost by these. The second is for pages that a guest writes beside a snapshot.
 constexpr uint64_t kHashedBytesPerUs = 2500, kCopiedBytesPerUs = 800;

@@ -28,6 +28,7 @@
 #include "remote/base/debug.h"
 #include "remote/base/node_log.h"
 #include "remote/checkpoints/families/families.h"
+#include "remote/checkpoints/pages/checkpoint_source.h"
 #include "remote/files/mappings/guest_mappings.h"
 #include "remote/forwarding/signals/signal_delivery.h"
 #include "remote/forwarding/signals/signal_masks.h"
@@ -124,6 +125,7 @@ bool fill(GuestProcess& p, uint64_t address, View data) {
 
 void MigrationDestination::make_threads(Process& p) {
     auto& leader = *guests_.thread(HomeTid(p.pid.value));
+    checkpoints_.on_arrival(leader);
     auto& threads = p.arrival->threads;
     for (auto& s : std::span(threads).subspan(1))
         if (auto made = make_thread(leader, s); !made) return restorer_.image_failed(p.pid, made.error().what);

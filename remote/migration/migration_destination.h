@@ -16,6 +16,7 @@ struct MigrationDestinationDeps {
     Link& link_;
     Guests& guests_;
     Families& families_;
+    CheckpointSource& checkpoints_;
     GuestClocks& clocks_;
     Contents& contents_;
     SharedCopies& shared_copies_;

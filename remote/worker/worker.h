@@ -129,7 +129,7 @@ private:
         forwarder_, masks_, signals_, clones_, restorer_, source_}};
     MigrationSource source_{{setup_, loop_, link_, guests_, registry_, clocks_, injector_, timekeeper_,
         checkpoints_, mappings_, forwarder_, masks_, signals_, clones_, restorer_}};
-    MigrationDestination destination_{{setup_, loop_, link_, guests_, families_, clocks_, contents_, shared_copies_,
+    MigrationDestination destination_{{setup_, loop_, link_, guests_, families_, checkpoints_, clocks_, contents_, shared_copies_,
         injector_, session_, timekeeper_, mappings_, masks_, signals_, restorer_}};
     GuestLimits limits_{{setup_, link_, guests_, signals_, restorer_}};
 };

@@ -114,14 +114,6 @@ def count_bases(play, node):
 
 
 @event
-def count_truncations(play, name):
-    """After a truncation, only one that can be undone leaves a process protected by its image."""
-    for actor, row in rows_of(play).items():
-        is_by_image = row["protection"] == "protected" and not row["checkpoint_bytes"]
-        play.reached["undo: truncation"] += actor.name == name and is_by_image
-
-
-@event
 def checkpoint(play, *names):
     """A refusal is no wrong result. It leaves the process exposed."""
     for actor, row in rows_of(play).items():

@@ -154,13 +154,13 @@ class Generator:
                        do(name, *actions(), "tell 7", "close 7"), do(OUTSIDER, "cat u/result")]
 
     def add_compiler_pass(self, chance):
-        """A child fills the temporary file of its waiting parent, and is restarted from its image."""
+        """A child fills the temporary file of its waiting parent, and is rolled back."""
         name, node = CHILDREN[0], chance.choice(NODES)
         writes = ["open 7 u/pass wct", *["put 7 s 50"] * chance.randrange(3), "tell 7"]
         self.steps += [step(f"exit {name}"), step(f"move {node} {FIRST}"),
                        do(FIRST, "close 7", "unlink u/pass", "temporary u/pass"),
                        *[do(OUTSIDER, "write u/pass o 70 w")] * (chance.random() < 0.2), step(f"fork {name}"),
-                       step(f"awaited count-truncations {name}, protect, kill-guests {node}", (name, writes)),
+                       step(f"awaited protect, kill-guests {node}", (name, writes)),
                        do(OUTSIDER, "cat u/pass"), *[step(f"fork {name}")] * (name in self.processes)]
 
     def beginning(self):

@@ -42,9 +42,9 @@ MAPPED_FLOCK = "a flock that a mapping holds"
 SUBJECTS = tuple(f"compared: {title}" for title in (
     "twin mappings", "large mappings", "many mappings", "locked mappings", "grown mappings", "corrected files",
     MAPPED_FLOCK, "unloaded libraries", "long transfers", "restarting readers", "own tables", "rewound listings",
-    "busy pipes", "cpu clocks", "changed inputs"))
-REQUIRED = (*SERVED, *UNDONE.values(), "undo: truncation", *EVENTS, *TRANSFERS, *CHECKPOINTS, REPEATED_PROGRESS,
-            *IN_CONTAINERS, *SAVES, *SUBJECTS)
+    "busy pipes", "cpu clocks", "changed inputs", "moved descriptors", "pool workers"))
+REQUIRED = (*SERVED, *UNDONE.values(), "delegation: a file from before a move", *EVENTS, *TRANSFERS, *CHECKPOINTS,
+            REPEATED_PROGRESS, *IN_CONTAINERS, *SAVES, *SUBJECTS)
 # Fewer jobs than these may all be in containers, or end early by a loss.
 FEW_JOBS = 12
 

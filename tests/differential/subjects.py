@@ -2,9 +2,12 @@
 import random
 
 from .disturbances import Disturbances
-from .jobs import FIRST, OUTSIDER, do, step
+from .events import event
+from .families import SUMS, TABLES, change
+from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, do, step
 from .libraries import unloaded_libraries
 from .mappings import large_mappings, many_mappings, twin_mappings
+from .moved_descriptors import moved_descriptors
 from .own_tables import own_tables
 from .places import PLACES, TWINS
 from .streams import busy_pipes, long_transfers, restarting_readers
@@ -24,7 +27,28 @@ def rewound_listings(disturbances):
 
 
 def cpu_clocks(disturbances):
-    return [disturbances.departure(), *disturbances.maybe(), do(FIRST, "run $tools/stopwatch")]
+    asks = ["3*has-used 5000", "compute 30", "has-used 30", "3*children-used 30", "child compute 50",
+            "children-used 30", "thread children-used 30"]
+    return [disturbances.departure(), do(FIRST, *asks), *disturbances.maybe(), do(FIRST, "run $tools/stopwatch")]
+
+
+def pool_workers(disturbances):
+    """A large process that shares a semaphore has its writes tracked from its arrival, before its first checkpoint."""
+    chance, child = disturbances.chance, CHILDREN[0]
+    steps = [do(FIRST, "sem-open $semaphore"), step(f"fork {child}"),
+             do(FIRST, f"ballast 16 {chance.randrange(1000)}",
+                *(each for table in TABLES for each in (f"table-size {table} 600", f"table-write {table} 0 590 7")))]
+    for _ in range(2):
+        node = chance.choice(NODES)
+        steps += [step(f"move {node} {FIRST}"), do(FIRST, "sem post", *(change(chance) for _ in range(3))),
+                  step(f"count-early-tracking {node}"), step(f"kill-protected {node}"),
+                  do(FIRST, *SUMS, "sum-ballast", "sem value")]
+    return steps + [do(name, "sem close") for name in (child, FIRST)]
+
+
+@event
+def count_early_tracking(play, node):
+    play.reached["checkpoint: tracking of a pool's worker"] += play.testbed.site.nodes[node].tracks_writes()
 
 
 def subjects_of(seed, place, recover):
@@ -41,7 +65,9 @@ def subjects_of(seed, place, recover):
               # Only guests that are not protected keep a pipe on their node.
               busy_pipes: seed % 7 in (1, 6) and recover == "off",
               own_tables: seed % 11 == 8,
-              cpu_clocks: seed % 13 == 2}
+              cpu_clocks: seed % 13 == 2,
+              moved_descriptors: seed % 7 in (2, 5),
+              pool_workers: seed % 7 == 0 and recover == "auto"}
     return [subject for subject, is_wanted in wanted.items() if is_wanted]
 
 

@@ -18,11 +18,7 @@ STILL_S = 7
 
 
 def burn(seconds):
-    """Perl that computes until it has used so much CPU time.
-
-    It reads CLOCK_PROCESS_CPUTIME_ID, which a node answers. Each `times` would go home, and the balancer would recall
-    the task for those calls. Time::HiRes would add the calls of loading a module.
-    """
+    """Perl that computes until it has used so much CPU time."""
     return ("$t = q( ) x 16; do { $x++ for 1..50_000; syscall 228, 2, $t; @t = unpack q(q2), $t } "
             f"until $t[0] + $t[1] / 1e9 >= {seconds};")
 

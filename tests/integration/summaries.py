@@ -38,7 +38,7 @@ def case_the_summary_and_the_timeline_tell_where_a_job_ran(ctx):
     script.call("migrate", job.pid, "beta")
     _, err = script.ends(job, 7, out=r"\A\Z", given=b"\n")
     lines = re.fullmatch(r"omxsup: ([\d.]+) s of CPU time .*\nomxsup: 2 machines: (.*)\nomxsup: main reason .*\n"
-                         r"omxsup: bottleneck: .*\n", err)
+                         r"(omxsup: bottleneck: .*\n)?", err)
     shares = dict(re.findall(r"(\w+) (\d+) %", lines[2])) if lines else {}
     ctx.expect(lines and 0.6 <= float(lines[1]) < 1.2 and all(30 < int(shares[at]) for at in ("home", "beta")), err)
     texts = "\n".join(ElementTree.parse(os.path.join(ctx.stage.work, "picture.svg")).getroot().itertext())

@@ -5,10 +5,13 @@ from typing import Callable, NamedTuple
 
 PYTHON = "/usr/bin/python3"
 TASK = "import sys\nprint(sum(i * i % int(sys.argv[1]) for i in range(3_000_000)))\n"
-POOL = """import multiprocessing
+POOL = """import multiprocessing, time
 data = b"x" * ({mib} << 20)
 def task(n):
-    return sum(range(n, 20_000_000)) + data[n]
+    end = time.process_time() + 0.3
+    while time.process_time() < end:
+        total = sum(range(n, 500_000))
+    return total + data[n]
 with multiprocessing.Pool(3) as pool:
     print(pool.map(task, range(18), 1))
 """

@@ -32,8 +32,11 @@ TEST_CASE("the timeline of a job with very many tasks has a bounded size, and th
 
 TEST_CASE("the bottleneck is what tasks have waited for, or else what has kept most work at home") {
     JobSummary summary(0, false);
+    summary.add({.node = "lab1", .cpu_s = 1, .node_cpus = 2});
+    CHECK_FALSE(summary.lines(10).back().starts_with("bottleneck"));
+    summary.add({.cpu_s = 2.6F, .bottleneck = Bottleneck::processes});
     CHECK(summary.lines(10).back().starts_with("bottleneck: too few processes"));
-    summary.add({.node = "lab1", .cpu_s = 19, .node_cpus = 2});
+    summary.add({.node = "lab1", .cpu_s = 18, .node_cpus = 2});
     CHECK(summary.lines(10).back().starts_with("bottleneck: the cluster's CPUs"));
     summary.add({.node = "lab1", .calls = 100'000, .node_cpus = 2});
     CHECK(summary.lines(10).back().starts_with("bottleneck: system calls"));

@@ -53,21 +53,49 @@ TEST_CASE("one long run of a short program predicts nothing, and a guess yields 
     CHECK(history.forecasts().size() == ProgramHistory::kMaxPrograms);
 }
 
-TEST_CASE("a driver's run includes its children, unless it has run many at once") {
-    for (int children : {1, 3}) {
+TEST_CASE("a driver's run includes its children, unless it has run many at once or one has done nearly all") {
+    auto run_of_driver = [](std::initializer_list<float> children_s) {
         Tasks tasks;
-        HomePid driver(1);
+        const HomePid driver(1);
         tasks.on_exec(driver, "driver", 0.5F, 0);
         CHECK(tasks.load_of(driver) == 1);
-        for (int i = 0; i < children; i++) tasks.on_fork(driver, HomePid(10 + i), 0);
+        int last = 10;
+        for (size_t i = 0; i < children_s.size(); i++) tasks.on_fork(driver, HomePid(++last), 0);
         CHECK(tasks.load_of(driver) == 0);
-        for (int i = 0; i < children; i++) {
-            CHECK(tasks.on_exec(HomePid(10 + i), "cc1", 0, 0).value_or(TaskEnded()).key == "a fork of driver");
-            tasks.on_child_ended(tasks.on_exit(HomePid(10 + i), {1, 0, 0, 7}).value_or(TaskEnded()));
+        for (float cpu_s : children_s) {
+            const HomePid child(last--);
+            CHECK(tasks.on_exec(child, "cc1", 0, 0).value_or(TaskEnded()).key == "a fork of driver");
+            tasks.on_child_ended(tasks.on_exit(child, {cpu_s, 0, 0, 7}).value_or(TaskEnded()));
         }
-        auto run = tasks.on_exit(driver, {0.5F}).value_or(TaskEnded()).run;
-        CHECK(run.cpu_s == (children == 1 ? 1 : 0));
-        CHECK(run.memory_bytes == (children == 1 ? 7 : 0));
+        return tasks.on_exit(driver, {0.51F, 0, 0, 2}).value_or(TaskEnded()).run;
+    };
+    CHECK(run_of_driver({1, 0.5F}).cpu_s == doctest::Approx(1.51));
+    CHECK(run_of_driver({1, 0.5F}).memory_bytes == 7);
+    CHECK(run_of_driver({0.02F, 0.02F}).cpu_s == doctest::Approx(0.05));
+    for (const auto& stays : {run_of_driver({1, 1, 1}), run_of_driver({1}), run_of_driver({1, 0.02F})}) {
+        CHECK(stays.cpu_s == 0);
+        CHECK(stays.memory_bytes == 2);
+    }
+}
+
+TEST_CASE("the calls of a run at home count only up to the rate that a node has seen") {
+    ProgramHistory history;
+    history.record("cc1", {.cpu_s = 1, .calls = 20, .bytes = 100}, true);
+    for (size_t i = 0; i < ProgramHistory::kRunsKept; i++) history.record("cc1", {.cpu_s = 2, .calls = 9000, .bytes = 50});
+    const auto run = history.forecast("cc1").value_or(ProgramRun());
+    CHECK(run.calls == doctest::Approx(40));
+    CHECK(run.bytes == doctest::Approx(50));
+}
+
+TEST_CASE("the children of a task that is expected to be short count as short") {
+    Tasks tasks;
+    const HomePid parent(1), child(2);
+    tasks.on_exec(parent, "driver", 0, 0);
+    for (auto forecast : {std::optional(1.5F), std::optional(2.5F), std::optional<float>()}) {
+        tasks.set_forecast(parent, forecast);
+        tasks.on_fork(parent, child, 0);
+        tasks.on_exec(child, "pass", 0, 0);
+        CHECK(tasks.is_short(child) == (forecast == 1.5F));
     }
 }
 

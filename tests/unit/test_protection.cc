@@ -4,6 +4,7 @@
 
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/checkpoints/effects/call_classes.h"
+#include "supervisor/checkpoints/guard/checkpoint_budgets.h"
 #include "supervisor/checkpoints/guard/checkpoint_schedule.h"
 #include "supervisor/checkpoints/undo/action_changes.h"
 #include "supervisor/checkpoints/undo/carried_calls.h"
@@ -15,25 +16,31 @@ namespace {
 
 constexpr HomeTid kThread(7);
 
-// The share of an hour for which a guest is paused, and the longest time between two checkpoints.
-std::pair<double, double> hour_with_pauses_of(double pause) {
-    PausePool pool;
-    CheckpointSchedule schedule(0);
-    double paused = 0, last = 0, longest = 0;
-    for (int second = 0; second < 3600; second++) {
-        double now = second;
-        auto allowance = schedule.due_at() <= now ? schedule.take_turn(schedule.purpose(), now, pool) : std::nullopt;
-        if (!allowance) continue;
-        if (*allowance < pause) {
-            schedule.on_declined(now, pause);
-            continue;
-        }
-        schedule.on_taken(now, pause, schedule.purpose(), pool);
-        paused += pause;
-        longest = std::max(longest, now - std::exchange(last, now));
+constexpr HomePid kGuest(7);
+
+// A guest that computes all the time, and whose checkpoints each cost the same.
+class BusyGuest {
+public:
+    explicit BusyGuest(double cost) : cost_(cost) {}
+
+    bool gets_checkpoint(double now) {
+        budgets_.note_cpu_time(kGuest, now);
+        if (schedule_.due_at() > now) return false;
+        const auto allowance = schedule_.take_turn(schedule_.purpose(), now, budgets_.credit(kGuest));
+        if (allowance && *allowance < cost_) schedule_.on_declined(now, cost_);
+        if (allowance.value_or(0) < cost_) return false;
+        schedule_.on_taken(now + cost_, cost_);
+        budgets_.charge(kGuest, cost_);
+        return true;
     }
-    return {paused / 3600, longest};
-}
+    CheckpointSchedule& schedule() { return schedule_; }
+    [[nodiscard]] double spent() const { return budgets_.balance(kGuest).spent; }
+
+private:
+    double cost_;
+    CheckpointSchedule schedule_{0};
+    CheckpointBudgets budgets_;
+};
 
 PendingSignal signal_of(int number) {
     PendingSignal signal{};
@@ -65,44 +72,45 @@ TEST_CASE("a call that nobody has classified counts as an effect") {
     for (uint64_t flag : {O_TRUNC, O_EXCL, O_TMPFILE}) CHECK(class_of(SYS_openat, {0, 0, flag}) == CallClass::barrier);
 }
 
-TEST_CASE("periodic checkpoints keep within their share of the time") {
-    for (double pause : {0.002, 0.1, 1.0, 9.0}) {
-        auto [share, longest] = hour_with_pauses_of(pause);
-        CHECK(share <= 0.02);
-        CHECK(share > 0);
-        CHECK(longest <= std::max(CheckpointSchedule::kPeriod, pause / PauseBudget::kShare) + 1);
+TEST_CASE("periodic checkpoints keep within their share of the CPU time at every moment") {
+    for (double cost : {0.002, 0.1, 1.0, 9.0}) {
+        BusyGuest guest(cost);
+        double last = 0;
+        for (int second = 0; second < 3600; second++) {
+            if (guest.gets_checkpoint(second)) last = second;
+            REQUIRE(guest.spent() <= CheckpointBudgets::kShare * second);
+            REQUIRE(second - last <= std::max(CheckpointSchedule::kPeriod, 2 * cost / CheckpointBudgets::kShare) + 2);
+        }
     }
 }
 
 TEST_CASE("a guest that is exposed again and again is not paused all the time") {
-    PausePool pool;
-    CheckpointSchedule schedule(0);
-    constexpr double kPause = 0.01;
-    double paused = 0;
-    schedule.on_exposed(0);
-    for (int tick = 0; tick < 60'000; tick++) {
-        double now = tick * kPause;
-        if (schedule.due_at() > now || !schedule.take_turn(schedule.purpose(), now, pool)) continue;
-        schedule.on_taken(now, kPause, schedule.purpose(), pool);
-        schedule.on_exposed(now);
-        paused += kPause;
-    }
-    CHECK(paused > 0);
-    CHECK(paused < 0.01 * 600);
+    constexpr double kCost = 0.01;
+    BusyGuest guest(kCost);
+    guest.schedule().on_exposed(0);
+    for (int tick = 0; tick < 60'000; tick++)
+        if (guest.gets_checkpoint(tick * kCost)) guest.schedule().on_exposed((tick + 1) * kCost);
+    CHECK(guest.spent() > 0);
+    CHECK(guest.spent() < 0.01 * 600);
 }
 
-TEST_CASE("a warm-up is tried once, and does not delay the checkpoint after it") {
-    PausePool pool;
-    CheckpointSchedule schedule(0);
-    schedule.expect_effects(0.1);
-    CHECK(schedule.due_at() == 0.1);
-    auto too_large = schedule;
-    too_large.on_declined(0.1, 2);
-    CHECK(too_large.due_at() == CheckpointSchedule::kPeriod);
-    schedule.on_taken(0.12, 0.02, CheckpointPurpose::warm_up, pool);
-    schedule.on_snapshot_cost(0.2, 0.08, CheckpointPurpose::warm_up, pool);
-    schedule.on_exposed(0.4);
-    CHECK(schedule.due_at() < 0.405);
+TEST_CASE("a process that has earned nothing is paid for by its busiest descendant, and by nobody else") {
+    constexpr HomePid kShell(1), kDriver(2), kWorker(3), kStranger(4);
+    CheckpointBudgets budgets;
+    budgets.note_fork(kShell, kDriver);
+    budgets.note_fork(kDriver, kWorker);
+    budgets.note_cpu_time(kWorker, 20);
+    budgets.note_cpu_time(kStranger, 100);
+    CHECK(budgets.credit(kShell) == 0);
+    CHECK(budgets.credit_with_descendants(kShell) == doctest::Approx(1));
+    budgets.charge(kShell, 0.25);
+    CHECK(budgets.credit(kWorker) == doctest::Approx(0.75));
+    // A rollback takes CPU time back, which earns nothing when it is used again.
+    budgets.note_cpu_time(kWorker, 10);
+    CHECK(budgets.credit(kWorker) == doctest::Approx(0.75));
+    budgets.forget(kWorker);
+    budgets.note_cpu_time(kWorker, 20);
+    CHECK(budgets.credit_with_descendants(kShell) == 0);
 }
 
 TEST_CASE("retained signals merge as pending ones do, and are bounded") {
@@ -142,15 +150,14 @@ TEST_CASE("only the very call that a checkpoint stands in is carried") {
 }
 
 TEST_CASE("a worker with tasks of 0.3 s gets a checkpoint after each one, for hours") {
-    PausePool pool;
-    CheckpointSchedule schedule(0);
-    constexpr double kPause = 0.01, kTask = 0.3;
+    constexpr double kCost = 0.01, kTask = 0.3;
+    BusyGuest guest(kCost);
     int missed = 0;
     for (int task = 1; task < 50'000; task++) {
-        schedule.on_exposed(task * kTask);
-        double now = schedule.due_at();
-        missed += now > task * kTask + kPause || schedule.take_turn(schedule.purpose(), now, pool).value_or(0) < kPause;
-        schedule.on_taken(now + kPause, kPause, schedule.purpose(), pool);
+        guest.schedule().on_exposed(task * kTask);
+        const double now = guest.schedule().due_at();
+        const bool is_taken = guest.gets_checkpoint(now);
+        missed += now > task * kTask + kCost || !is_taken;
     }
     CHECK(missed <= 1);
 }

@@ -68,8 +68,21 @@ checkpoint::Number ChangedPages::compare_with(checkpoint::Number base) {
 void ChangedPages::add(const checkpoint::Digests& told) {
     if (std::exchange(number_, told.number) != told.number || !digests_)
         digests_.emplace(told.seed, PageDigests::Gaps::hold_nothing);
-    is_tracked_ = false;
+    is_tracked_ &= told.number == checkpoint::kFirstNumber;
     digests_->put(told.address, told.digests);
+}
+
+void ChangedPages::try_to_track(GuestThread& t) {
+    if (std::exchange(has_tried_tracking_, true)) return;
+    tracker_ = WriteTracker::of(t.tid, new_userfault_of(t));
+    if (tracker_ && !stop_at_mremap(t)) tracker_.reset();
+}
+
+void ChangedPages::track_from_arrival(GuestThread& t, std::span<const Region> regions) {
+    constexpr uint64_t kLargeBytes = 8 << 20;
+    if (own_bytes_of(t.tid) > kLargeBytes) try_to_track(t);
+    if (tracker_) track_again(*tracker_, regions);
+    is_tracked_ = tracker_.has_value();
 }
 
 ChangedPages::Estimate ChangedPages::estimate(GuestProcess& p) const {
@@ -89,10 +102,7 @@ ChangedPages::Estimate ChangedPages::begin_pass(GuestThread& t, bool may_track) 
     if (!digests_) digests_.emplace(new_digest_seed(), PageDigests::Gaps::hold_nothing);
     constexpr uint64_t kWorthTracking = 2 << 20;
     uint64_t bytes = own_bytes_of(t.tid);
-    if (may_track && bytes > kWorthTracking && !std::exchange(has_tried_tracking_, true)) {
-        tracker_ = WriteTracker::of(t.tid, new_userfault_of(t));
-        if (tracker_ && !stop_at_mremap(t)) tracker_.reset();
-    }
+    if (may_track && bytes > kWorthTracking) try_to_track(t);
     auto unchanged = tracker_ ? track_again(*tracker_, homing.regions) : Ranges();
     if (!std::exchange(is_tracked_, tracker_.has_value())) unchanged.clear();
     take_parts(homing.own, unchanged);

@@ -17,6 +17,8 @@ public:
     // Home has the pages of this checkpoint. Returns 0 if they are unknown here, so that all pages count as changed.
     checkpoint::Number compare_with(checkpoint::Number base);
     void add(const checkpoint::Digests&);
+    // For a guest that has not run yet. If home has made its image a checkpoint, the next one need not read all memory.
+    void track_from_arrival(GuestThread&, std::span<const Region>);
     // While the guest runs.
     Estimate estimate(GuestProcess&) const;
 
@@ -29,6 +31,7 @@ public:
     void stop_tracking();
 
 private:
+    void try_to_track(GuestThread&);
     Ranges track_again(WriteTracker&, std::span<const Region>);
 
     checkpoint::Number number_ = 0;  // The checkpoint that the digests describe. 0 during a pass.

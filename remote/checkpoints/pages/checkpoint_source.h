@@ -18,6 +18,8 @@ public:
     void join(GuestRegistry&);
     // False if the body makes no sense.
     bool on_frame(View body);
+    // For the only thread of a guest that has its memory, and has not run yet.
+    void on_arrival(Thread&);
     // Leaves in the guest's Homing only the ranges that must be read while it is frozen.
     Status begin_pass(Process&);
     // Sends a part of those. True: that was the last.

@@ -117,6 +117,13 @@ public:
         asks_node_ = false;
         return allowance;
     }
+    // Whether to ask the node for the guest's CPU time. That is urgent only while an exposure is new.
+    bool take_turn_to_ask(double now) {
+        const bool is_urgent = purpose_ == CheckpointPurpose::exposed && now < latest_;
+        if (now - asked_ < (is_urgent ? 0.05 : 0.4)) return false;
+        asked_ = now;
+        return true;
+    }
 
 private:
     static constexpr double kShortPause = 0.05;
@@ -132,7 +139,7 @@ private:
     }
 
     CheckpointPurpose purpose_ = CheckpointPurpose::periodic;
-    double since_, paused_ = 0;
+    double since_, paused_ = 0, asked_ = -kPeriod;
     double taken_, due_, latest_ = 0, quiet_ = kQuiet;
     double expected_ = 0.003, retry_ = 0, backoff_ = 0;
     double last_file_effect_ = -kPeriod, last_changed_input_ = -kPeriod;

@@ -48,10 +48,9 @@ void CheckpointPlanner::tick() {
     protections_.expose_intruded();
     session_.silence().stay_alert();
     double now = monotonic_seconds(), next = now + kLongestRest;
-    if (now >= next_check_) {
-        next_check_ = now + kLongestRest;
+    if (now >= next_input_check_) {
+        next_input_check_ = now + kLongestRest;
         protections_.check_inputs(kInputsPerCheck);
-        update_budgets();
     }
     std::vector<HomePid> pids;
     for (const auto& [pid, guest] : protections_.all()) pids.push_back(pid);
@@ -68,21 +67,23 @@ bool CheckpointPlanner::ends_soon(HomePid pid, const Protection& guest) const {
 }
 
 // Only the node knows a guest's CPU time. It is asked ahead, because a call cannot wait for the answer.
-void CheckpointPlanner::update_budgets() {
+void CheckpointPlanner::update_budget(HomePid pid, Protection& guest, double now) {
     constexpr double kAmpleS = 1;
-    auto& budgets = protections_.budgets();
-    for (const auto& [pid, guest] : protections_.all()) {
-        const bool has_enough = budgets.credit(pid) > kAmpleS + 2 * guest->schedule.expected_pause();
-        if (has_enough || guest->mode == RecoverMode::always || ends_soon(pid, *guest)) continue;
-        queries_.ask_cpu_time(pid, [this, asked = pid](double seconds) {
-            if (protections_.find(asked)) protections_.budgets().note_cpu_time(asked, seconds);
-        });
-    }
+    const bool has_enough = protections_.budgets().credit(pid) > kAmpleS + 2 * guest.schedule.expected_pause();
+    if (has_enough || guest.mode == RecoverMode::always || ends_soon(pid, guest)) return;
+    if (!guest.schedule.take_turn_to_ask(now)) return;
+    queries_.ask_cpu_time(pid, [this, pid](double seconds) {
+        const auto* still = protections_.find(pid);
+        if (!still) return;
+        protections_.budgets().note_cpu_time(pid, seconds);
+        if (!still->epoch) on_schedule_change();
+    });
 }
 
 double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
     const auto& schedule = guest.schedule;
     if (removes_secrets(p, guest)) return now;
+    update_budget(p.pid, guest, now);
     if (checkpointer_.has_client(p.pid)) {
         if (can_be_asked(p)) first_.finish(p), checkpointer_.start(p, CheckpointPurpose::forced, std::nullopt);
         return now + kRetry;

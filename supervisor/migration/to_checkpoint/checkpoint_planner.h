@@ -42,7 +42,7 @@ private:
     void ring_at(double time, double now);
     void tick();
     [[nodiscard]] bool ends_soon(HomePid, const Protection&) const;
-    void update_budgets();
+    void update_budget(HomePid, Protection&, double now);
     // Returns the time of the next look.
     double tend(Process&, Protection&, double now);
     bool removes_secrets(Process&, Protection&);
@@ -53,7 +53,7 @@ private:
 
     std::function<bool(HomePid)> is_short_task_;
     Alarm timer_;
-    double rings_at_ = 0, next_check_ = 0;
+    double rings_at_ = 0, next_input_check_ = 0;
     std::unordered_map<HomePid, Recall> recalls_;
 };
 

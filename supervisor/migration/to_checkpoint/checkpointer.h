@@ -76,7 +76,7 @@ private:
 
     std::unordered_map<HomePid, Attempt> attempts_;
     std::multimap<HomePid, uint64_t> clients_;
-    checkpoint::Number last_number_ = 1;
+    checkpoint::Number last_number_ = checkpoint::kFirstNumber;
     double bytes_per_s_ = 110e6;  // A gigabit, until a checkpoint has measured it.
 };
 

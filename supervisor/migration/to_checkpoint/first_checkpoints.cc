@@ -111,7 +111,8 @@ Result<bool> FirstCheckpoints::store(Protection& guest, HomePid pid, Storing& st
         bytes += std::max<size_t>(run.bytes.size(), kPage);
         if (run.bytes.empty()) continue;
         OMX_TRY(present(guest.pages).write(run.address, run.bytes, protections_.disk_budget_of(guest)));
-        checkpoint::Digests told{pid, kFirstCheckpoint, storing.seed, run.address, storing.hash.digests_of(run.bytes)};
+        checkpoint::Digests told{pid, checkpoint::kFirstNumber, storing.seed, run.address,
+                                 storing.hash.digests_of(run.bytes)};
         codec::append<checkpoint::FromHome>(body_, told);
     }
     if (!body_.empty() && setup_.node_features.has(Feature::checkpoints))
@@ -126,7 +127,7 @@ bool FirstCheckpoints::step(Process& p) {
     end_storing(p);
     if (is_done) {
         present(guest.pages).commit(false);
-        guest.base = kFirstCheckpoint;
+        guest.base = checkpoint::kFirstNumber;
     } else {
         give_up(p, guest, is_done.error().what);
     }

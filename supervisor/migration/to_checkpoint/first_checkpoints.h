@@ -55,8 +55,6 @@ private:
     Bytes body_;
 };
 
-// No checkpoint that a node takes has this number.
-constexpr checkpoint::Number kFirstCheckpoint = 1;
 constexpr std::string_view kNodeTakesNoCheckpoints = "its node takes no checkpoints";
 
 }  // namespace omx

@@ -1,0 +1,70 @@
+"""Files that were open before their process moved (docs/internals/delegations.md#files-from-before-a-move)."""
+import pathlib
+
+from context import read_line
+from delegations import Guest, let_age, users_file
+from interface import Script
+
+RECORDS = b"".join(b"%07d\n" % number for number in range(20_000))
+# A child shares the offset in a way that argv[1] names. It begins to read only after its parent has read for a while.
+SHARES = """
+import ctypes, os, socket, sys
+file, (ours, theirs), (go, start) = os.open("records", os.O_RDONLY), socket.socketpair(), os.pipe()
+def rest():
+    return list(iter(lambda: os.read(file, 8), b""))
+if not os.fork():
+    if sys.argv[1] == "non-dumpable":
+        ctypes.CDLL(None).prctl(4, 0)
+    if sys.argv[1] == "in-transit":
+        os.close(file)
+    theirs.send(b"r")
+    os.read(go, 1)
+    if sys.argv[1] == "in-transit":
+        file, = socket.recv_fds(theirs, 1, 1)[1]
+    theirs.sendall(b"".join(rest()))
+    os._exit(0)
+theirs.close()
+ours.recv(1)
+if sys.argv[1] == "in-transit":
+    socket.send_fds(ours, [b"f"], [file])
+print(flush=True)
+input()
+taken = [os.read(file, 8) for _ in range(100)]
+os.write(start, b"g")
+taken += rest() + ours.makefile("rb").readlines()
+print(len(taken), b"".join(sorted(taken)) == open("records", "rb").read())"""
+
+
+def guest_that_has_opened_at_home(ctx, statement):
+    guest = Guest(ctx)
+    guest.script.call("migrate", guest.pid, "home")
+    guest.does(statement)
+    guest.script.call("migrate", guest.pid, ctx.stage.node().address)
+    return guest
+
+
+def case_a_file_from_before_a_move_is_read_on_the_node(ctx):
+    let_age(users_file(ctx, "records", RECORDS), 0.05)
+    guest = guest_that_has_opened_at_home(ctx, "f = os.open('records', 0); os.read(f, 80)")
+    guest.gives("[int(os.read(f, 8)) for _ in range(5000)] == list(range(10, 5010))", True)
+    guest.script.call("migrate", guest.pid, "home")
+    guest.gives("int(os.read(f, 8))", 5010)
+    guest.has_served("read", 4900)
+
+
+def case_a_file_from_before_a_move_is_written_and_sought_on_the_node(ctx):
+    guest = guest_that_has_opened_at_home(ctx, "f = os.open('out', os.O_WRONLY | os.O_CREAT); os.write(f, b'head')")
+    guest.gives("[(os.write(f, b'abcd'), os.lseek(f, -2, 1))[1] for _ in range(2000)] == list(range(6, 4006, 2))", True)
+    guest.has_served("lseek", 1900)
+    written = pathlib.Path(ctx.stage.work, "out").read_bytes()
+    ctx.expect(written == b"head" + b"ab" * 2000 + b"cd", f"it has written {written[:40]!r}…")
+
+
+def case_an_offset_that_another_process_shares_stays_at_home(ctx):
+    let_age(users_file(ctx, "records", RECORDS), 0.05)
+    script, node = Script(ctx), ctx.stage.node().address
+    for how in "plain", "non-dumpable", "in-transit":
+        job = script.start("run", "--home", "--stats=stats", "/usr/bin/python3", "-Sc", SHARES, how)
+        read_line(job.stdout.fileno(), ctx.stage.timeout_s)
+        script.call("migrate", job.pid, node)
+        script.ends(job, 0, out=r"\A20000 True\n\Z", given=b"\n")
