@@ -328,8 +328,6 @@ namespace {
 std::unique_ptr<Arrival> arrival_of(Restore& r) {
     auto arrival = std::make_unique<Arrival>(std::move(r.image.threads), r.monotonic, std::move(r.image.cpu_timers));
     arrival->inner_tids = std::move(r.image.inner_tids);
-    arrival->regions = r.image.regions;
-    arrival->has_remote_memory = !remote_regions(r.image).empty();
     for (auto& g : r.image.regions) {
         if (g.file >= 0 && r.lazy[static_cast<size_t>(g.file)])
             arrival->lazy.push_back({g.start, g.end, r.lazy[static_cast<size_t>(g.file)]});

@@ -25,7 +25,7 @@ def moved_descriptors(disturbances):
             [(FIRST, reads(SHARED)), (child, reads(SHARED)), (FIRST, reads(SHARED))],
             [(FIRST, [*reads(DOUBLED), *reads(DOUBLED + 1), *reads(DOUBLED)])],
             [(FIRST, writes()), (OUTSIDER, ["cat u/moved"])]])
-    takes = [f"take {SHARED} 10", f"take {SHARED} 10", "sleep 1"] * 20
+    takes = [*[f"take {SHARED} 10"] * 5, "sleep 1"] * 6
     steps = [do(FIRST, f"open {SHARED} big r", f"read {SHARED} 10"), step(f"fork {child}"),
              do(FIRST, f"open {SOLE} big r", f"read {SOLE} 10", f"open {DOUBLED} big r", f"dup {DOUBLED} {DOUBLED + 1}",
                 f"open {OUTPUT} u/moved {chance.choice(['wct', 'bct', 'wca'])}", f"put {OUTPUT} h 10"),

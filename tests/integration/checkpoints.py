@@ -27,6 +27,8 @@ for number, step in enumerate(sys.argv[1:], 1):
     while not os.path.exists(str(number)):
         time.sleep(0.01)
     exec(step)"""
+# After this step it earns credit for checkpoints, which a guest that only sleeps does not.
+COMPUTES_WHILE_WAITING = "time.sleep = lambda _: sum(range(500_000))"
 
 
 class Steps:

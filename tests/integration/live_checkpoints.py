@@ -5,7 +5,7 @@ import pathlib
 import signal
 import time
 
-from checkpoints import MIB, STEPS, Steps, checkpoint_files, refusal
+from checkpoints import COMPUTES_WHILE_WAITING, MIB, STEPS, Steps, checkpoint_files, refusal
 from context import supervisor_of, wait_until
 from harness.cluster import await_value
 from harness.mortal_nodes import mortal_cluster
@@ -91,7 +91,8 @@ def case_a_rollback_restores_a_handler(ctx):
 
 def case_a_checkpoint_follows_a_new_handler(ctx):
     with mortal_cluster(ctx, lab7=()) as site:
-        guest = Marked(ctx, site, ACTION, "got = []; signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])\n"
+        guest = Marked(ctx, site, f"{ACTION}\n{COMPUTES_WHILE_WAITING}",
+                       "got = []; signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])\n"
                        "signal.signal(signal.SIGINT, lambda *_: got.append(1))",
                        "signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGINT]); print(got)", node=None)
 

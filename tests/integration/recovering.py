@@ -18,6 +18,7 @@ from harness.mortal_nodes import mortal_cluster
 SWEEP = os.path.join(os.path.dirname(__file__), "..", "programs", "sweep.py")
 FAILURES = ("killed", "cut off")
 LONG_S = 600
+RECOVERY_WITH_REPEATS = re.compile(rb"omxsup: .* continues at home from its checkpoint of .*\n")
 
 
 def in_work(ctx, name):
@@ -29,10 +30,10 @@ def native_output(ctx, words):
                           stdout=subprocess.PIPE).stdout
 
 
-def finish(ctx, job, least_recoveries=1):
+def finish(ctx, job, least_recoveries=1, line=RECOVERY_LINE):
     """Returns its output. Its stderr may have nothing but the lines of recoveries."""
     out, err = job.communicate(b"", timeout=LONG_S)
-    rest, recoveries = RECOVERY_LINE.subn(b"", err)
+    rest, recoveries = line.subn(b"", err)
     ctx.expect((job.returncode, rest) == (0, b"") and recoveries >= least_recoveries,
                f"{job.args[2:]} has ended with {job.returncode} after {recoveries} recoveries: {err[-600:]!r}")
     return out
@@ -108,8 +109,9 @@ def everyday_jobs_survive(ctx, how):
         summary = finish(ctx, logger)
         expect_native_simulation(ctx, 256, in_work(ctx, "log").read_bytes(), summary)
         expect_native_simulation(ctx, 20_000, None, finish(ctx, threaded))
-        *lines, summary = screen.read_to_end()
-        finish(ctx, screen.job)
+        # It has earned too little for a checkpoint before each line, so some may appear again.
+        *lines, summary = dict.fromkeys(line for line in screen.read_to_end() if not line.startswith(b"omxsup: "))
+        finish(ctx, screen.job, 1, RECOVERY_WITH_REPEATS)
         expect_native_simulation(ctx, 256, b"".join(lines), summary)
     ctx.expect(lzma.decompress(in_work(ctx, "data.xz").read_bytes()) == text, "xz has written something else")
     ctx.expect(not in_work(ctx, "data").exists(), "xz has not removed its input")

@@ -1,7 +1,7 @@
 """A rollback must not let a process read other input than its first run did (docs/internals/checkpoints.md#inputs)."""
 import os
 
-from checkpoints import Steps
+from checkpoints import COMPUTES_WHILE_WAITING, Steps
 from context import read_line, wait_until
 from delegations import users_file
 from harness.mortal_nodes import mortal_cluster
@@ -21,10 +21,10 @@ def replace(path):
     os.rename(path.with_name("new"), path)
 
 
-def start_reader(ctx, site, mode, warm_up, reading):
+def start_reader(ctx, site, mode, warm_up, reading, afterwards="pass"):
     """It has read its input since its checkpoint. After a warm-up the node opens the file by itself."""
     rate = users_file(ctx, "rate", b"2")
-    guest = Steps(ctx, site, f"[open('rate').read() for _ in range({warm_up})]; print()",
+    guest = Steps(ctx, site, f"[open('rate').read() for _ in range({warm_up})]; {afterwards}; print()",
                   f"kept.append({reading}); os.stat('/proc/self'); kept.append(bytearray(b'x') * (30 << 20))",
                   "print(kept[0])", options=[f"--recover={mode}"])
     guest.next()
@@ -34,13 +34,13 @@ def start_reader(ctx, site, mode, warm_up, reading):
     return guest, rate
 
 
-def each_way(ctx, story):
+def each_way(ctx, story, **more):
     for mode, warm_up, reading, change in (("auto", 0, READ, rewrite), ("always", 3, READ, replace),
                                            ("auto", 3, READ, rewrite), ("auto", 0, READ_WRITABLE, rewrite),
                                            ("repeat", 0, READ_WRITABLE, rewrite)):
         ctx.stage.fresh_work()
         with mortal_cluster(ctx, lab7=()) as site:
-            guest, rate = start_reader(ctx, site, mode, warm_up, reading)
+            guest, rate = start_reader(ctx, site, mode, warm_up, reading, **more)
             story(site, guest, lambda rate=rate, change=change: change(rate))
 
 
@@ -63,7 +63,7 @@ def case_a_changed_input_brings_the_next_checkpoint_forward(ctx):
         site.nodes["lab7"].kill()
         guest.next()
         ctx.expect((got := finish(ctx, guest.job)) == b"2\n", f"it has computed with {got}")
-    each_way(ctx, story)
+    each_way(ctx, story, afterwards=COMPUTES_WHILE_WAITING)
 
 
 def case_the_follower_of_a_log_comes_home_under_always(ctx):

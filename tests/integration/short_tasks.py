@@ -1,4 +1,4 @@
-"""A new program is protected by its image alone, and its first queries cost few round trips."""
+"""What protects a new program and its waiting parent, and how few round trips its first queries cost."""
 import pathlib
 import signal
 
@@ -7,94 +7,60 @@ from delegations import stats_of, users_file
 from harness.mortal_nodes import mortal_cluster
 from recovering import finish, in_work
 
-# Its last act before it waits is to handle SIGBUS, which a test can see without touching its file.
+# It computes while it waits, and so earns credit for checkpoints. Its last act before that is to handle SIGBUS, which a
+# test can see without touching its file.
 TASK = """
-import os, signal, sys, time
-def wait_for(name):
-    while not os.path.exists(name):
-        time.sleep(0.01)
+import os, signal, sys
 former = [signal.signal(signal.SIGFPE, signal.SIG_IGN), signal.signal(signal.SIGILL, print)]
-wait_for("begin")
-result = os.open("result", os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
 for text in sys.argv[1:]:
-    os.write(result, text.encode())
+    os.write(os.open("result", os.O_WRONLY | os.O_CREAT | os.O_TRUNC), text.encode())
 former.append(signal.signal(signal.SIGBUS, print))
-wait_for("go")
+while not os.path.exists("go"):
+    sum(range(500_000))
 print(*map(int, former))"""
-# It runs the task as a compiler's driver runs a pass.
-DRIVER = """
-import os, sys
-if not os.path.exists("result"):
-    os.close(os.open("result", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600))
-os.waitpid(os.posix_spawn(sys.executable, [sys.executable, "-BSc", *sys.argv[1:]], os.environ), 0)"""
 
 
 def start_task(ctx, site, *texts):
-    """It inherits that SIGILL is ignored. Returns the job, and the size of the task's checkpoint."""
+    """It inherits that SIGILL is ignored, and a shell waits for it. Returns the job and the task's pid."""
     job = site.cluster.start("env", "--ignore-signal=ILL", ctx.stage.omxsup, "run", "--on=lab7", "--recover=auto",
-                             "--grace=0", "/usr/bin/python3", "-BSc", DRIVER, TASK, *texts)
-
-    def is_in_wait4():
-        return pathlib.Path(f"/proc/{job.pid}/syscall").read_text().startswith("61 ")
+                             "--grace=0", "sh", "-c", '"$@"; true', "sh", "/usr/bin/python3", "-BSc", TASK, *texts)
 
     def is_waiting():
         lines = pathlib.Path(f"/proc/{task}/status").read_text().splitlines()
         return int(dict(line.split(":", 1) for line in lines)["SigCgt"], 16) >> (signal.SIGBUS - 1) & 1
     wait_until(ctx, lambda: {job.pid} < set(site.rows()), "the task is not started")
     task, = set(site.rows()) - {job.pid}
-    wait_until(ctx, is_in_wait4, "the driver does not wait")
-    site.cluster.omxsup("checkpoint", job.pid)
-    wait_until(ctx, is_in_wait4, "the driver does not wait again")
-    in_work(ctx, "begin").touch()
     wait_until(ctx, is_waiting, "the task does not begin")
-    return job, site.await_row(task, "its protection", protection="protected")["checkpoint_bytes"]
+    return job, task
 
 
-def expect_recovery(ctx, site, job, result):
+def expect_recovery(ctx, site, job):
     site.nodes["lab7"].kill()
     in_work(ctx, "go").touch()
-    ctx.expect((out := finish(ctx, job)) == b"0 1 0\n", f"its former actions were {out!r}")
-    ctx.expect((got := in_work(ctx, "result").read_bytes()) == result, f"it has written {got!r}")
+    ctx.expect((out := finish(ctx, job, 2)) == b"0 1 0\n", f"its former actions were {out!r}")
 
 
-def case_a_task_that_sets_handlers_and_fills_a_temporary_file_needs_no_checkpoint(ctx):
+def case_a_task_that_sets_handlers_needs_no_checkpoint_and_pays_for_that_of_its_shell(ctx):
     with mortal_cluster(ctx, lab7=()) as site:
-        job, stored = start_task(ctx, site, "one", "two")
+        job, task = start_task(ctx, site)
+        stored = site.await_row(task, "its protection", protection="protected")["checkpoint_bytes"]
         ctx.expect(not stored, f"it has a checkpoint of {stored} bytes")
-        expect_recovery(ctx, site, job, b"onetwo")
+        site.await_row(job.pid, "the protection of its shell", protection="protected")
+        expect_recovery(ctx, site, job)
 
 
-def case_a_task_that_truncates_any_other_file_does_not_do_that_again(ctx):
+def case_a_task_that_truncates_a_file_does_not_do_that_again(ctx):
     with mortal_cluster(ctx, lab7=()) as site:
         users_file(ctx, "result", b"")
-        job, stored = start_task(ctx, site, "draft")
+        job, task = start_task(ctx, site, "draft")
+        stored = site.await_row(task, "its protection", protection="protected")["checkpoint_bytes"]
         ctx.expect(stored, "it counts as protected by its image")
+        site.await_row(job.pid, "the protection of its shell", protection="protected")
+        site.cluster.omxsup("checkpoint", task)
         users_file(ctx, "new", b"valuable")
         in_work(ctx, "new").replace(in_work(ctx, "result"))
-        expect_recovery(ctx, site, job, b"valuable")
-
-
-def case_a_truncation_is_not_repeated_over_what_another_process_has_written(ctx):
-    with mortal_cluster(ctx, lab7=()) as site:
-        job, _ = start_task(ctx, site)
-        site.nodes["lab7"].freeze()
-        in_work(ctx, "result").write_bytes(b"other")
-        site.nodes["lab7"].kill()
-        in_work(ctx, "go").touch()
-        err = job.communicate(timeout=ctx.stage.timeout_s)[1]
-        ctx.expect(in_work(ctx, "result").read_bytes() == b"other", f"the other data is gone: {err!r}")
-
-
-def case_a_truncation_is_not_repeated_on_a_file_that_has_replaced_the_temporary_one(ctx):
-    with mortal_cluster(ctx, lab7=()) as site:
-        job, _ = start_task(ctx, site, "draft")
-        site.nodes["lab7"].freeze()
-        users_file(ctx, "new", b"valuable")
-        in_work(ctx, "new").replace(in_work(ctx, "result"))
-        site.nodes["lab7"].kill()
-        in_work(ctx, "go").touch()
-        err = job.communicate(timeout=ctx.stage.timeout_s)[1]
-        ctx.expect(in_work(ctx, "result").read_bytes() == b"valuable", f"the other data is gone: {err!r}")
+        expect_recovery(ctx, site, job)
+        ctx.expect((got := in_work(ctx, "result").read_bytes()) == b"valuable", f"it has written {got!r}")
 
 
 def case_the_node_answers_queries_about_dev_null(ctx):

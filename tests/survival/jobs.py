@@ -13,7 +13,7 @@ def task(n):
         total = sum(range(n, 500_000))
     return total + data[n]
 with multiprocessing.Pool(3) as pool:
-    print(pool.map(task, range(18), 1))
+    print(pool.map(task, range(27), 1))
 """
 MAKEFILE = "all: $(foreach n,1 2 3 4 5 6 7 8,out-$n.o)\nout-%.o: unit.c\n\t@gcc -O2 -DN=$* -c $< -o $@\n"
 UNIT = "".join(f"int f{n}(int* a, int n) {{ int s = N; while (n--) s += a[n] * {n} % (s | 1); return s; }}\n"

@@ -38,6 +38,9 @@ TEST_CASE("the bottleneck is what tasks have waited for, or else what has kept m
     CHECK(summary.lines(10).back().starts_with("bottleneck: too few processes"));
     summary.add({.node = "lab1", .cpu_s = 18, .node_cpus = 2});
     CHECK(summary.lines(10).back().starts_with("bottleneck: the cluster's CPUs"));
+    summary = JobSummary(0, false);
+    summary.add({.node = "lab1", .cpu_s = 19, .node_cpus = 2});
+    CHECK(summary.lines(10).back().starts_with("bottleneck: the cluster's CPUs"));
     summary.add({.node = "lab1", .calls = 100'000, .node_cpus = 2});
     CHECK(summary.lines(10).back().starts_with("bottleneck: system calls"));
     summary.add({.cpu_s = 3, .bottleneck = Bottleneck::calls});

@@ -408,3 +408,27 @@ TEST_CASE_FIXTURE(QueueBench, "pipelines: stages begin beside their neighbours")
     for (uint64_t stage = 0; stage < expected.size(); stage++) task.own_pipes = {stage, stage + 1}, places += start(1);
     CHECK(places == expected);
 }
+
+TEST_CASE_FIXTURE(QueueBench, "a stream of very short tasks leaves a crowded home room for the work around them") {
+    add_node("node", {.cpus = 1});
+    sites[kHomeSite].peak_load = 3;
+    SUBCASE("very short tasks") {
+        task.run.cpu_s = 0.06F;
+        CHECK(start(5) == "hnnnh");
+    }
+    SUBCASE("longer tasks") { CHECK(start(4) == "hnhn"); }
+    SUBCASE("home has not been crowded") {
+        task.run.cpu_s = 0.06F;
+        sites[kHomeSite].peak_load = 1;
+        CHECK(start(4) == "hnhn");
+    }
+}
+
+TEST_CASE_FIXTURE(QueueBench, "a task that cannot leave is told its own obstacle") {
+    add_node("node", {.cpus = 1});
+    task.rules.stays = "it has a system call filter";
+    queue.on_news(1, 0, {.requests = {task}, .memory = memory}, barred, now);
+    const auto decisions = queue.serve(sites, now);
+    REQUIRE(decisions.size() == 1);
+    CHECK(decisions.front().verdict.reason == task.rules.stays);
+}

@@ -4,6 +4,7 @@
 
 #include "loader/image/image_check.h"
 #include "loader/os/task_status.h"
+#include "loader/procfs/maps.h"
 #include "protocol/base/present.h"
 #include "remote/process/records/guest_calls.h"
 #include "remote/process/traps/filter.h"
@@ -78,11 +79,16 @@ void ChangedPages::try_to_track(GuestThread& t) {
     if (tracker_ && !stop_at_mremap(t)) tracker_.reset();
 }
 
-void ChangedPages::track_from_arrival(GuestThread& t, std::span<const Region> regions) {
+void ChangedPages::track_from_arrival(GuestThread& t) {
     constexpr uint64_t kLargeBytes = 8 << 20;
     if (own_bytes_of(t.tid) > kLargeBytes) try_to_track(t);
-    if (tracker_) track_again(*tracker_, regions);
-    is_tracked_ = tracker_.has_value();
+    if (!tracker_) return;
+    std::vector<Region> regions;
+    for (const auto& mapping : maps_of(t.tid))
+        if (mapping.is_anonymous() && !mapping.shared)
+            regions.push_back({.start = mapping.start, .end = mapping.end, .kind = RegionKind::anonymous});
+    track_again(*tracker_, regions);
+    is_tracked_ = true;
 }
 
 ChangedPages::Estimate ChangedPages::estimate(GuestProcess& p) const {

@@ -18,7 +18,7 @@ public:
     checkpoint::Number compare_with(checkpoint::Number base);
     void add(const checkpoint::Digests&);
     // For a guest that has not run yet. If home has made its image a checkpoint, the next one need not read all memory.
-    void track_from_arrival(GuestThread&, std::span<const Region>);
+    void track_from_arrival(GuestThread&);
     // While the guest runs.
     Estimate estimate(GuestProcess&) const;
 

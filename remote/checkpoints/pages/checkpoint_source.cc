@@ -49,9 +49,8 @@ void CheckpointSource::send(const FromNode& message, Link::Priority priority) {
 // The semaphores of a pool are remote memory. Its worker needs a checkpoint for each task, and could not afford a first
 // one that reads everything.
 void CheckpointSource::on_arrival(Thread& t) {
-    const auto& arrival = *t.process->arrival;
-    if (setup_.write_tracking && setup_.features.has(Feature::checkpoints) && arrival.has_remote_memory)
-        records_[t.process->pid].pages.track_from_arrival(t, arrival.regions);
+    if (setup_.write_tracking && setup_.features.has(Feature::checkpoints) && t.process->memory.remote_file)
+        records_[t.process->pid].pages.track_from_arrival(t);
 }
 
 bool CheckpointSource::take(const Digests& told) {

@@ -39,8 +39,6 @@ struct Arrival {
     std::vector<SignalFrame> signals;      // that it has met on its way
     bool is_complete = false;              // home has been told so, and may have given it up
     std::vector<pid_t> inner_tids{};             // as in its image
-    std::vector<Region> regions{};
-    bool has_remote_memory = false;
 };
 
 }  // namespace omx

@@ -306,8 +306,10 @@ void CallGuard::on_reply(Thread& t, const ActiveCall& active, const ReplyHead& h
     const auto& call = active.call;
     if (!head.restart && head.result >= 0) expose_owner_of_memory(t, active);
     auto* guest = protections_.find(t.process->pid);
-    if (guest) guest->secrecy.on_call(call.nr, call.guest);
-    if (!guest || !guest->epoch) return;
+    if (!guest) return;
+    guest->secrecy.on_call(call.nr, call.guest);
+    guest->schedule.on_reply(monotonic_seconds());
+    if (!guest->epoch) return;
     // A second run would write to the other guest's memory again.
     if (call.nr == SYS_process_vm_writev && !head.restart && head.result >= 0) return expose_by(*t.process, call.nr);
     // That error is reported only once, so a second run would not get it.

@@ -18,7 +18,7 @@ class CheckpointSchedule {
 public:
     static constexpr double kPeriod = 15;
     static constexpr double kQuiet = 0.02, kLongestQuiet = 5;  // For which an exposed guest's burst must be over.
-    static constexpr double kShortestHold = 0.1;
+    static constexpr double kShortestHold = 0.1, kShortestQuiet = 0.002;
 
     explicit CheckpointSchedule(double now) : since_(now), taken_(now), due_(now + kPeriod) {}
 
@@ -27,10 +27,17 @@ public:
         bool was_wasted = has_paused_ && now - taken_ < std::max(10 * expected_, 0.1);
         quiet_ = was_wasted ? std::min(2 * quiet_, kLongestQuiet) : shortest_quiet();
         purpose_ = CheckpointPurpose::exposed;
+        exposed_ = now;
         latest_ = now + std::max(1.0, quiet_);
         due_ = now + quiet_;
     }
     void on_effect(double now) { due_ = std::min(latest_, std::max(due_, now + std::min(quiet_, kQuiet))); }
+    void on_reply(double now) { last_reply_ = now; }
+    // A pool's worker waits in several calls for its next task, and a checkpoint between them would be wasted.
+    [[nodiscard]] bool is_amid_calls(double now, bool is_in_call) const {
+        constexpr double kLongestExchange = 0.05;
+        return now < exposed_ + kLongestExchange && (is_in_call || now < last_reply_ + kShortestQuiet);
+    }
     // The guest stays protected, but a checkpoint would make its rollback exact again.
     void on_repeat(double now, bool is_urgent) {
         using enum CheckpointPurpose;
@@ -130,7 +137,7 @@ private:
 
     // A pool's worker is exposed for this time after each task, and a wasted checkpoint costs it little.
     [[nodiscard]] double shortest_quiet() const {
-        return has_paused_ ? std::clamp(expected_ / 4, 0.002, kQuiet) : kQuiet;
+        return has_paused_ ? std::clamp(expected_ / 4, kShortestQuiet, kQuiet) : kQuiet;
     }
     void advance(CheckpointPurpose purpose, double due) {
         using enum CheckpointPurpose;
@@ -139,7 +146,7 @@ private:
     }
 
     CheckpointPurpose purpose_ = CheckpointPurpose::periodic;
-    double since_, paused_ = 0, asked_ = -kPeriod;
+    double since_, paused_ = 0, asked_ = -kPeriod, exposed_ = -kPeriod, last_reply_ = -kPeriod;
     double taken_, due_, latest_ = 0, quiet_ = kQuiet;
     double expected_ = 0.003, retry_ = 0, backoff_ = 0;
     double last_file_effect_ = -kPeriod, last_changed_input_ = -kPeriod;

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <linux/capability.h>
 #include <sched.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -10,6 +11,7 @@
 
 #include "protocol/base/child_process.h"
 #include "protocol/base/unique_fd.h"
+#include "supervisor/checkpoints/pages/locked_pages.h"
 
 namespace omx {
 namespace {
@@ -59,6 +61,11 @@ Status check_dumpable(HomeTid tid) {
 
 void SecrecyWatch::on_call(uint32_t nr, const CallArgs& args) {
     may_have_changed_ |= nr == SYS_prctl ? args[0] == PR_SET_DUMPABLE : changed_by(nr) == Changes::rights;
+    // A guest without credit would keep its checkpoint until it could afford the next attempt.
+    const bool locks_much = nr == SYS_mlockall
+                                ? (args[0] & MCL_CURRENT) != 0
+                                : (nr == SYS_mlock || nr == SYS_mlock2) && args[1] > LockedPages::kMostBytes;
+    if (locks_much) reason_ = "it has locked memory beyond 1 MiB";
 }
 
 void SecrecyWatch::on_refusal(const Error& why) {

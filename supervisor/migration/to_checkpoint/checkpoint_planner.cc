@@ -20,6 +20,10 @@ constexpr double kSmallPause = 0.025;
 constexpr size_t kInputsPerCheck = 64;
 constexpr unsigned kMostMisses = 5, kMostRefusals = 3;
 
+bool is_in_call(const DeputyProcess& p) {
+    return std::ranges::all_of(p.threads, [](const auto& each) { return each.second->call.has_guest_call(); });
+}
+
 // After each checkpoint a thread sends its call again, with all its data.
 bool has_long_call_under_way(const DeputyProcess& p) {
     constexpr uint64_t kLongBytes = 1 << 20;
@@ -98,6 +102,8 @@ double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
         return now + CheckpointSchedule::kQuiet;
     } else if (checkpointer_.is_busy_with(p.pid) && !guest.epoch) {
         return now + CheckpointSchedule::kQuiet / 4;  // It is exposed again, or the node may yet decline.
+    } else if (!guest.epoch && schedule.is_amid_calls(now, is_in_call(p))) {
+        return now + CheckpointSchedule::kShortestQuiet;
     } else if (!p.stopped) {
         start_within_budget(p, guest, purpose);
     }
