@@ -7,6 +7,8 @@ namespace {
 
 using Rivals = RunningTasks::Rivals;
 
+constexpr double kStreamGapS = 1;
+
 Workload workload_of(const TaskRequest& request) {
     const auto& run = request.run;
     float cpu_s = std::max(run.cpu_s, ProgramHistory::kMinCpuS);
@@ -57,11 +59,10 @@ bool waits_for_cpu(const TaskRequest& request, const Rivals& rivals, const Site&
 
 // Each task comes with work that only home can do and that the queue does not count: a dispatcher, shells, small
 // programs and calls. Behind very short tasks on a crowded home that work starves, and the nodes wait for it.
-float load_around_tasks(const TaskRequest& request, const Rivals& rivals, const Site& home) {
-    constexpr float kWorkAroundS = 0.1F, kLongS = 0.5F, kMostPerCpu = 1.5F;
+float load_around_tasks(const TaskRequest& request, const Site& home) {
+    constexpr float kWorkAroundS = 0.15F, kLongS = 0.5F, kMostPerCpu = 2.5F;
     const float cpu_s = request.run.cpu_s;
-    const bool is_in_stream = request.is_known && rivals.siblings > 0 && cpu_s > 0 && cpu_s <= kLongS;
-    if (!is_in_stream || home.peak_load <= home.cpus + 0.5F) return 0;
+    if (!request.is_known || cpu_s <= 0 || cpu_s > kLongS || home.peak_load <= home.cpus + 0.5F) return 0;
     return home.cpus * std::min(kWorkAroundS / cpu_s, kMostPerCpu);
 }
 
@@ -91,6 +92,16 @@ void TaskQueue::Job::withdraw(int32_t pid) {
     auto& line = lines.at(entry.mapped());
     line.erase(std::ranges::find(line, pid, [](const Waiting& each) { return each.request.pid; }));
     if (line.empty()) lines.erase(entry.mapped());
+}
+
+bool TaskQueue::Job::is_in_stream(uint64_t kind, double now) const {
+    const auto last = last_starts.find(kind);
+    return last != last_starts.end() && now - last->second < kStreamGapS;
+}
+
+void TaskQueue::Job::note_start(uint64_t kind, double now) {
+    std::erase_if(last_starts, [now](const auto& each) { return now - each.second >= kStreamGapS; });
+    last_starts[kind] = now;
 }
 
 // The stages of a pipeline need each other, so they must not wait behind those of other pipelines.
@@ -168,7 +179,7 @@ PlannedMove TaskQueue::place(const Job& job, const TaskRequest& request, std::sp
         if (node.id == rivals.pipeline_place) node.promised_bytes -= request.usual_bytes;
     }
     sites[kHomeSite].usable = home == Home::room;
-    sites[kHomeSite].load += load_around_tasks(request, rivals, sites[kHomeSite]);
+    if (job.is_in_stream(request.kind, now)) sites[kHomeSite].load += load_around_tasks(request, sites[kHomeSite]);
     auto work = workload_of(request);
     work.pipeline = running_.layout_around(request.own_pipes, sites);
     work.stage = 1;
@@ -219,6 +230,7 @@ void TaskQueue::admit(Job& job, const Decision& decision, std::span<Site> sites,
     if (running_.size() < kMaxRunning)
         running_.add(job.owner, decision.request, target == kHomeSite ? 0 : site.id, service, true, now, has_base);
     job.withdraw(decision.request.pid);
+    job.note_start(decision.request.kind, now);
     job.advance_stages(running_.reach_of(job.owner.job, decision.request.pipes));
     site.load++;
     if (target == kHomeSite) return;

@@ -48,10 +48,14 @@ private:
         JobMemory memory;
         std::vector<NodeId> barred;
         std::set<NodeId> linked;
-        std::map<uint64_t, Line> lines;       // By kind.
-        std::map<int32_t, uint64_t> waiting;  // The kind of each pid in them.
+        std::map<uint64_t, Line> lines;          // By kind.
+        std::map<int32_t, uint64_t> waiting;     // The kind of each pid in them.
+        std::map<uint64_t, double> last_starts;  // Of the kinds that have begun lately.
         double last_end = 0;
 
+        // A lone task of its kind, such as an archiver, would have to bring all its libraries to a node.
+        [[nodiscard]] bool is_in_stream(uint64_t kind, double now) const;
+        void note_start(uint64_t kind, double now);
         void withdraw(int32_t pid);
         void advance_stages(const StagePipes& begun);
     };

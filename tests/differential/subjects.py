@@ -38,8 +38,7 @@ def pool_workers(disturbances):
     steps = [do(FIRST, "sem-open $semaphore"), step(f"fork {child}"),
              do(FIRST, f"ballast 16 {chance.randrange(1000)}",
                 *(each for table in TABLES for each in (f"table-size {table} 600", f"table-write {table} 0 590 7")))]
-    for _ in range(2):
-        node = chance.choice(NODES)
+    for node in chance.sample(NODES, 2):
         steps += [step(f"move {node} {FIRST}"), do(FIRST, "sem post", *(change(chance) for _ in range(3))),
                   step(f"count-early-tracking {node}"), step(f"kill-protected {node}"),
                   do(FIRST, *SUMS, "sum-ballast", "sem value")]

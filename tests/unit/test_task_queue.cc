@@ -414,7 +414,7 @@ TEST_CASE_FIXTURE(QueueBench, "a stream of very short tasks leaves a crowded hom
     sites[kHomeSite].peak_load = 3;
     SUBCASE("very short tasks") {
         task.run.cpu_s = 0.06F;
-        CHECK(start(5) == "hnnnh");
+        CHECK(start(6) == "hnnnnh");
     }
     SUBCASE("longer tasks") { CHECK(start(4) == "hnhn"); }
     SUBCASE("home has not been crowded") {

@@ -51,6 +51,14 @@ Protection* Protections::find(HomePid pid) {
     return found == guests_.end() ? nullptr : found->second.get();
 }
 
+// A forecast can be wrong, and a crowded node stretches a task.
+bool Protections::ends_soon(HomePid pid) const {
+    constexpr double kLongestShortStayS = 4;
+    const auto& guest = *guests_.at(pid);
+    return guest.mode != RecoverMode::always && monotonic_seconds() - guest.schedule.since() < kLongestShortStayS &&
+           hooks_.is_short_task(pid);
+}
+
 UndoLog::Context Protections::context_of(const Process& p, Protection& guest) {
     return {p.pid, p.pidfd.get(), private_files_, scan_, guest.sharers, guest.mode == RecoverMode::always};
 }

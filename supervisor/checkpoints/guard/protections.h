@@ -60,6 +60,8 @@ public:
     struct Hooks {
         std::function<void()> on_schedule_change;
         std::function<void(View call)> run_one_way_call;
+        // Whether its task is expected to end within two seconds.
+        std::function<bool(HomePid)> is_short_task;
     };
     Protections(const ProtectionsDeps& deps, Hooks hooks)
         : ProtectionsDeps(deps), hooks_(std::move(hooks)), private_files_(loop_, [this] { expose_intruded(); }) {}
@@ -70,6 +72,8 @@ public:
     // The guest is exposed until it is given an epoch.
     Protection& begin_stay(Process&, RecoverMode);
     Protection* find(HomePid);
+    // Such a guest gets no checkpoint but the image with which it has begun.
+    [[nodiscard]] bool ends_soon(HomePid) const;
     [[nodiscard]] const auto& all() const { return guests_; }
     UndoLog::Context context_of(const Process&, Protection&);
 

@@ -178,7 +178,8 @@ private:
     MpiPrograms mpi_{wide_, report_};
     Protections protections_{{setup_, loop_, table_, family_stores_, policy_, late_writes_},
         {.on_schedule_change = [this] { planner_.on_schedule_change(), reporter_.wake(), exposures_.wake(); },
-         .run_one_way_call = [this](View call) { syscalls_.on_call({}, call); }}};
+         .run_one_way_call = [this](View call) { syscalls_.on_call({}, call); },
+         .is_short_task = [this](HomePid pid) { return tasks_.is_short(pid); }}};
     CallGuard guard_{setup_, table_, protections_,
         {.checkpoint_first = std::bind_front(&CheckpointPlanner::checkpoint_first, &planner_),
          .on_schedule_change = std::bind_front(&CheckpointPlanner::on_schedule_change, &planner_),
@@ -245,7 +246,7 @@ private:
     FirstCheckpoints first_checkpoints_{{setup_, link_, kept_, shared_, table_, protections_}};
     Checkpointer checkpointer_{{link_, control_, kept_, shared_, table_, session_, protections_, syscalls_, incoming_}};
     CheckpointPlanner planner_{{setup_, loop_, link_, table_, report_, session_, proc_queries_, protections_, first_checkpoints_,
-        checkpointer_}, [this](HomePid pid) { return tasks_.is_short(pid); }};
+        checkpointer_}};
     Recovery recovery_{{setup_, table_, inherited_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,
         termination_, incoming_},
         [this](const std::string& line) { report_.say_for_job(line), report_.note({JobEvent::Kind::recovered}); }};

@@ -64,17 +64,11 @@ void CheckpointPlanner::tick() {
     ring_at(next, now);
 }
 
-// A forecast can be wrong, and a crowded node stretches a task.
-bool CheckpointPlanner::ends_soon(HomePid pid, const Protection& guest) const {
-    constexpr double kLongestShortStayS = 4;
-    return monotonic_seconds() - guest.schedule.since() < kLongestShortStayS && is_short_task_(pid);
-}
-
 // Only the node knows a guest's CPU time. It is asked ahead, because a call cannot wait for the answer.
 void CheckpointPlanner::update_budget(HomePid pid, Protection& guest, double now) {
     constexpr double kAmpleS = 1;
     const bool has_enough = protections_.budgets().credit(pid) > kAmpleS + 2 * guest.schedule.expected_pause();
-    if (has_enough || guest.mode == RecoverMode::always || ends_soon(pid, guest)) return;
+    if (has_enough || guest.mode == RecoverMode::always || protections_.ends_soon(pid)) return;
     if (!guest.schedule.take_turn_to_ask(now)) return;
     queries_.ask_cpu_time(pid, [this, pid](double seconds) {
         const auto* still = protections_.find(pid);
@@ -131,7 +125,7 @@ bool CheckpointPlanner::can_be_asked(const Process& p) const {
 
 bool CheckpointPlanner::start_within_budget(Process& p, Protection& guest, CheckpointPurpose purpose) {
     if (!setup_.node_features.has(Feature::checkpoints)) return guest.obstacle = kNodeTakesNoCheckpoints, false;
-    if (!can_be_asked(p) || first_.is_storing(p.pid) || ends_soon(p.pid, guest)) return false;
+    if (!can_be_asked(p) || first_.is_storing(p.pid) || protections_.ends_soon(p.pid)) return false;
     double now = monotonic_seconds(), expected = guest.schedule.expected_pause();
     double at_risk = now - (guest.epoch ? guest.epoch->checkpoint.taken_at : guest.schedule.since());
     if (expected > kSmallPause && !protections_.ledger().is_link_free(now, at_risk)) return false;

@@ -23,9 +23,8 @@ struct CheckpointPlannerDeps {
 
 class CheckpointPlanner : CheckpointPlannerDeps, DeputyNames {
 public:
-    // `is_short_task` tells whether the process's task is expected to end within two seconds.
-    CheckpointPlanner(const CheckpointPlannerDeps& deps, std::function<bool(HomePid)> is_short_task)
-        : CheckpointPlannerDeps(deps), is_short_task_(std::move(is_short_task)), timer_(loop_, [this] { tick(); }) {}
+    explicit CheckpointPlanner(const CheckpointPlannerDeps& deps)
+        : CheckpointPlannerDeps(deps), timer_(loop_, [this] { tick(); }) {}
 
     void join(MigrationRegistry&);
     void on_schedule_change();
@@ -41,7 +40,6 @@ private:
     };
     void ring_at(double time, double now);
     void tick();
-    [[nodiscard]] bool ends_soon(HomePid, const Protection&) const;
     void update_budget(HomePid, Protection&, double now);
     // Returns the time of the next look.
     double tend(Process&, Protection&, double now);
@@ -51,7 +49,6 @@ private:
     bool keep_protected(Process&, Protection&);
     bool send_home(Process&, const std::string& why);
 
-    std::function<bool(HomePid)> is_short_task_;
     Alarm timer_;
     double rings_at_ = 0, next_input_check_ = 0;
     std::unordered_map<HomePid, Recall> recalls_;

@@ -122,6 +122,12 @@ Result<bool> FirstCheckpoints::store(Protection& guest, HomePid pid, Storing& st
 
 bool FirstCheckpoints::step(Process& p) {
     auto& guest = *protections_.find(p.pid);
+    // Most forks close a pipe at once, and then no checkpoint will build on these pages.
+    if (!guest.epoch && protections_.ends_soon(p.pid)) {
+        end_storing(p);
+        guest.pages.reset();
+        return false;
+    }
     auto is_done = store(guest, p.pid, *storing_.at(p.pid));
     if (is_done && !*is_done) return true;
     end_storing(p);
