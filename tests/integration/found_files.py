@@ -8,21 +8,40 @@ from interface import Script
 RECORDS = b"".join(b"%07d\n" % number for number in range(20_000))
 # A child shares the offset in a way that argv[1] names. It begins to read only after its parent has read for a while.
 SHARES = """
-import ctypes, os, socket, sys
+import ctypes, os, select, socket, sys, threading
 file, (ours, theirs), (go, start) = os.open("records", os.O_RDONLY), socket.socketpair(), os.pipe()
 def rest():
     return list(iter(lambda: os.read(file, 8), b""))
-if not os.fork():
-    if sys.argv[1] == "non-dumpable":
-        ctypes.CDLL(None).prctl(4, 0)
-    if sys.argv[1] == "in-transit":
-        os.close(file)
+def share():
+    global file
     theirs.send(b"r")
+    while sys.argv[1] == "renumbered" and not select.select([go], [], [], 0)[0]:
+        for number in [100, 101] * 50:
+            old, file = file, os.dup2(file, number)
+            os.close(old)
     os.read(go, 1)
     if sys.argv[1] == "in-transit":
         file, = socket.recv_fds(theirs, 1, 1)[1]
     theirs.sendall(b"".join(rest()))
     os._exit(0)
+def share_in_own_table(steps):
+    assert ctypes.CDLL(None).unshare(0x400) == 0
+    steps.wait()
+    steps.wait()
+    share()
+if not os.fork():
+    if sys.argv[1] == "non-dumpable":
+        ctypes.CDLL(None).prctl(4, 0)
+    if sys.argv[1] == "in-transit":
+        os.close(file)
+    if sys.argv[1] == "own-table":
+        thread = threading.Thread(target=share_in_own_table, args=[steps := threading.Barrier(2)])
+        thread.start()
+        steps.wait()
+        os.close(file)
+        steps.wait()
+        thread.join()
+    share()
 theirs.close()
 ours.recv(1)
 if sys.argv[1] == "in-transit":
@@ -63,7 +82,7 @@ def case_a_file_from_before_a_move_is_written_and_sought_on_the_node(ctx):
 def case_an_offset_that_another_process_shares_stays_at_home(ctx):
     let_age(users_file(ctx, "records", RECORDS), 0.05)
     script, node = Script(ctx), ctx.stage.node().address
-    for how in "plain", "non-dumpable", "in-transit":
+    for how in "plain", "non-dumpable", "in-transit", "renumbered", "own-table":
         job = script.start("run", "--home", "--stats=stats", "/usr/bin/python3", "-Sc", SHARES, how)
         read_line(job.stdout.fileno(), ctx.stage.timeout_s)
         script.call("migrate", job.pid, node)

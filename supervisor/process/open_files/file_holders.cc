@@ -31,13 +31,41 @@ bool has_descriptors_in_transit(HomePid pid, const std::multimap<std::string, in
     });
 }
 
-// For a process that shows no descriptors, as a non-dumpable or setuid one does. Those that run a command under
+// A process that may have inherited the holder's descriptors, or passed them down. Those that run a command under
 // another user, such as sudo, only wait for it.
-bool may_be_hidden_relative(HomePid pid, HomePid holder) {
-    if (getpgid(pid.value) != getpgid(holder.value)) return false;
+bool is_relative(HomePid pid, HomePid holder) {
     const TaskStatus status(pid);
-    if (status.has_ended() && status.number("Threads").value_or(1) == 1) return false;
+    if (pid == holder) return false;
+    // A main thread that has ended shows no tracer.
+    if (status.has_ended()) return status.number("Threads").value_or(1) > 1;
+    if (status.pid("TracerPid").value == getpid()) return true;
+    if (getpgid(pid.value) != getpgid(holder.value)) return false;
     return status.number("Uid") == getuid() || !std::ranges::count(ancestors_of(holder), pid);
+}
+
+// How often each live thread has left a CPU. Nothing if one of them is running.
+std::optional<std::map<HomeTid, uint64_t>> switches_at_rest(HomePid pid) {
+    std::map<HomeTid, uint64_t> switches;
+    for (const auto tid : tasks_of(pid)) {
+        const TaskStatus status(tid);
+        if (status.state() == 'R') return std::nullopt;
+        if (status.has_ended()) continue;
+        switches[tid] = status.number("voluntary_ctxt_switches").value_or(0) +
+                        status.number("nonvoluntary_ctxt_switches").value_or(0);
+    }
+    return switches;
+}
+
+// A list of descriptors is complete only if its process has not run meanwhile, because dup2 can move one out of the
+// reader's way. A thread may have a table of its own, and a non-dumpable or setuid process shows none.
+bool may_relative_hold(HomePid pid, const std::function<bool(HomePid, const std::multimap<std::string, int>&)>& holds) {
+    const auto before = switches_at_rest(pid);
+    if (!before) return true;
+    auto thread_may_hold = [&](const auto& each) {
+        const auto descriptors = descriptors_unless_locked(each.first);
+        return descriptors.empty() || holds(HomePid(each.first.value), descriptors);
+    };
+    return std::ranges::any_of(*before, thread_may_hold) || switches_at_rest(pid) != before;
 }
 
 }  // namespace
@@ -103,14 +131,16 @@ std::optional<std::vector<FileHolder>> HolderScan::holders_of(int ours) {
 // Each open file is compared while its process is looked at, because that may close it after a fork.
 bool HolderScan::is_only_holder(FileHolder holder, int ours) {
     const auto name = link_of_descriptor(ours);
-    auto may_hold = [&](HomePid pid, const Descriptors& descriptors) {
-        if (descriptors.empty()) return may_be_hidden_relative(pid, holder.pid);
+    auto holds = [&](HomePid pid, const Descriptors& descriptors) {
         auto is_other_holder = [&](const auto& each) {
             const bool is_holder = pid == holder.pid && each.second == holder.fd;
             return !is_holder && may_be_same_open_file({HomePid(getpid()), ours}, {pid, each.second});
         };
         const auto [first, end] = descriptors.equal_range(name);
         return std::any_of(first, end, is_other_holder) || has_descriptors_in_transit(pid, descriptors);
+    };
+    auto may_hold = [&](HomePid pid, const Descriptors& descriptors) {
+        return holds(pid, descriptors) || (is_relative(pid, holder.pid) && may_relative_hold(pid, holds));
     };
     return search(ours, may_hold) && name == link_of_descriptor(ours);
 }
