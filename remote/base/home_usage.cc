@@ -5,6 +5,8 @@
 #include <sys/times.h>
 
 #include <algorithm>
+#include <cstring>
+#include <vector>
 
 #include "protocol/base/time_units.h"
 
@@ -16,6 +18,13 @@ GuestAddr place_of_usage(uint32_t nr, const CallArgs& args) { return GuestAddr(a
 size_t bytes_of_usage(uint32_t nr, const CallArgs& args) {
     if (nr == SYS_times) return args[0] ? sizeof(tms) : 0;
     return nr == SYS_getrusage ? sizeof(rusage) : sizeof(timespec);
+}
+
+// No field of an answer ever falls, so this orders two answers by time.
+std::vector<int64_t> words_of(const Bytes& bytes) {
+    std::vector<int64_t> words(bytes.size() / sizeof(int64_t));
+    if (!words.empty()) std::memcpy(words.data(), bytes.data(), words.size() * sizeof(int64_t));
+    return words;
 }
 
 }  // namespace
@@ -35,17 +44,22 @@ HomeUsage::Question HomeUsage::question_of(HomeTid tid, uint32_t nr, const CallA
 
 void HomeUsage::remember(HomeTid tid, uint32_t nr, const CallArgs& args, int64_t result, Clock::time_point asked,
                          GuestMemory& memory) {
-    // Another thread's wait may have ended after home gave this answer.
-    if (!is_question(nr, args) || asked <= outdated_) return;
-    Answer answer{Bytes(bytes_of_usage(nr, args)), result, Clock::now()};
-    if (answer.bytes.empty() || memory.read(place_of_usage(nr, args), answer.bytes) == answer.bytes.size())
-        answers_[question_of(tid, nr, args)] = std::move(answer);
+    if (!is_question(nr, args)) return;
+    Bytes bytes(bytes_of_usage(nr, args));
+    if (!bytes.empty() && memory.read(place_of_usage(nr, args), bytes) != bytes.size()) return;
+    // The replies to two threads may cross, and the later answer must stay.
+    auto& answer = answers_[question_of(tid, nr, args)];
+    if (words_of(bytes) >= words_of(answer.bytes)) answer.bytes = std::move(bytes);
+    answer.result = result;
+    answer.given = Clock::now();
+    answer.asked = std::max(answer.asked, asked);
 }
 
 std::optional<int64_t> HomeUsage::repeat(HomeTid tid, uint32_t nr, const CallArgs& args, GuestMemory& memory) {
     const auto found = answers_.find(question_of(tid, nr, args));
-    if (found == answers_.end()) return std::nullopt;
-    const auto& [bytes, result, given] = found->second;
+    // Another thread's wait may have ended after home gave the answer.
+    if (found == answers_.end() || found->second.asked <= outdated_) return std::nullopt;
+    const auto& [bytes, result, given, asked] = found->second;
     const auto age = Clock::now() - given;
     // The ticks of the two machines drift apart.
     if (nr == SYS_times && age > std::chrono::seconds(1)) return std::nullopt;

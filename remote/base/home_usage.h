@@ -33,7 +33,7 @@ private:
     struct Answer {
         Bytes bytes;
         int64_t result = 0;
-        Clock::time_point given;
+        Clock::time_point given, asked;
     };
     static Question question_of(HomeTid, uint32_t nr, const CallArgs&);
 
