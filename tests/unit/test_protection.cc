@@ -16,7 +16,7 @@ namespace {
 
 constexpr HomeTid kThread(7);
 
-constexpr HomePid kGuest(7);
+constexpr HomePid kProtected(7);
 
 // A guest that computes all the time, and whose checkpoints each cost the same.
 class BusyGuest {
@@ -24,17 +24,17 @@ public:
     explicit BusyGuest(double cost) : cost_(cost) {}
 
     bool gets_checkpoint(double now) {
-        budgets_.note_cpu_time(kGuest, now);
+        budgets_.note_cpu_time(kProtected, now);
         if (schedule_.due_at() > now) return false;
-        const auto allowance = schedule_.take_turn(schedule_.purpose(), now, budgets_.credit(kGuest));
+        const auto allowance = schedule_.take_turn(schedule_.purpose(), now, budgets_.credit(kProtected));
         if (allowance && *allowance < cost_) schedule_.on_declined(now, cost_);
         if (allowance.value_or(0) < cost_) return false;
         schedule_.on_taken(now + cost_, cost_);
-        budgets_.charge(kGuest, cost_);
+        budgets_.charge(kProtected, cost_);
         return true;
     }
     CheckpointSchedule& schedule() { return schedule_; }
-    [[nodiscard]] double spent() const { return budgets_.balance(kGuest).spent; }
+    [[nodiscard]] double spent() const { return budgets_.balance(kProtected).spent; }
 
 private:
     double cost_;
@@ -102,7 +102,10 @@ TEST_CASE("a process that has earned nothing is paid for by its busiest descenda
     budgets.note_cpu_time(kWorker, 20);
     budgets.note_cpu_time(kStranger, 100);
     CHECK(budgets.credit(kShell) == 0);
-    CHECK(budgets.credit_with_descendants(kShell) == doctest::Approx(1));
+    CHECK(budgets.credit_with_relatives(kShell) == doctest::Approx(1));
+    constexpr HomePid kTee{99};
+    budgets.note_fork(kDriver, kTee);
+    CHECK(budgets.credit_with_relatives(kTee) == doctest::Approx(1));
     budgets.charge(kShell, 0.25);
     CHECK(budgets.credit(kWorker) == doctest::Approx(0.75));
     // A rollback takes CPU time back, which earns nothing when it is used again.
@@ -110,7 +113,7 @@ TEST_CASE("a process that has earned nothing is paid for by its busiest descenda
     CHECK(budgets.credit(kWorker) == doctest::Approx(0.75));
     budgets.forget(kWorker);
     budgets.note_cpu_time(kWorker, 20);
-    CHECK(budgets.credit_with_descendants(kShell) == 0);
+    CHECK(budgets.credit_with_relatives(kShell) == 0);
 }
 
 TEST_CASE("retained signals merge as pending ones do, and are bounded") {

@@ -32,10 +32,10 @@ public:
     }
 
     [[nodiscard]] double credit(HomePid pid) const { return balance(pid).earned - balance(pid).spent; }
-    // A shell that waits for its command earns nothing, but the job needs both to outlive the node.
-    [[nodiscard]] double credit_with_descendants(HomePid pid) const { return credit(richest_from(pid)); }
+    // A shell that waits for its command earns nothing, nor does a tee beside it, but the job needs all three.
+    [[nodiscard]] double credit_with_relatives(HomePid pid) const { return credit(richest_relative(pid)); }
     void charge(HomePid pid, double cost) {
-        accounts_[credit(pid) >= cost ? pid : richest_from(pid)].balance.spent += cost;
+        accounts_[credit(pid) >= cost ? pid : richest_relative(pid)].balance.spent += cost;
     }
 
     // These pass an account to the process's next supervisor.
@@ -51,6 +51,11 @@ private:
         HomePid parent;
         std::set<HomePid> children;
     };
+    [[nodiscard]] HomePid richest_relative(HomePid pid) const {
+        const auto found = accounts_.find(pid);
+        const bool has_parent = found != accounts_.end() && accounts_.contains(found->second.parent);
+        return richest_from(has_parent ? found->second.parent : pid);
+    }
     [[nodiscard]] HomePid richest_from(HomePid pid) const {
         const auto found = accounts_.find(pid);
         if (found == accounts_.end()) return pid;

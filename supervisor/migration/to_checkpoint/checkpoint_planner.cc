@@ -130,7 +130,7 @@ bool CheckpointPlanner::start_within_budget(Process& p, Protection& guest, Check
     double at_risk = now - (guest.epoch ? guest.epoch->checkpoint.taken_at : guest.schedule.since());
     if (expected > kSmallPause && !protections_.ledger().is_link_free(now, at_risk)) return false;
     const auto& budgets = protections_.budgets();
-    const double credit = guest.epoch ? budgets.credit(p.pid) : budgets.credit_with_descendants(p.pid);
+    const double credit = guest.epoch ? budgets.credit(p.pid) : budgets.credit_with_relatives(p.pid);
     auto allowance = guest.schedule.take_turn(purpose, now, credit);
     if (!allowance) return false;
     // A much longer pause than expected is declined and asked for again, so that the link is booked for it first.
