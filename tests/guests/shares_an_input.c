@@ -23,7 +23,9 @@ int main(int count, char** words) {
     struct timespec at = {at_ms / 1000, at_ms % 1000 * 1000000};
     char record = 0;
     if (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, NULL) != 0 || read(0, &record, 1) != 1) return 5;
-    while (access(words[1], F_OK) != 0) guest_sleep_ms(10);
+    // Only a process that computes earns a checkpoint.
+    while (access(words[1], F_OK) != 0)
+        for (volatile int step = 0; step < 5000000; step++) continue;
     if (strcmp(words[3], "child") == 0) return record;
     int status = 0;
     if (wait(&status) < 0) return 6;
