@@ -94,7 +94,7 @@ TEST_CASE("a guest that is exposed again and again is not paused all the time") 
     CHECK(guest.spent() < 0.01 * 600);
 }
 
-TEST_CASE("a process that has earned nothing is paid for by its busiest descendant, and by nobody else") {
+TEST_CASE("a process that has earned nothing is paid for by its busiest relative, and by no stranger") {
     constexpr HomePid kShell(1), kDriver(2), kWorker(3), kStranger(4);
     CheckpointBudgets budgets;
     budgets.note_fork(kShell, kDriver);
