@@ -8,8 +8,8 @@
 #include <fstream>
 #include <sstream>
 
+#include "loader/os/on_cpu.h"
 #include "loader/os/process_locks.h"
-#include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/time_units.h"
 
@@ -40,40 +40,14 @@ std::optional<Scheduled> scheduled(const std::string& task) {
     return found == 2 ? std::optional(s) : std::nullopt;
 }
 
-std::optional<size_t> last_cpu(HomeTid tid) {
-    auto cpu = TaskStat(HomePid(tid.value)).number(TaskStat::last_cpu);
-    return cpu < uint64_t{CPU_SETSIZE} ? cpu : std::nullopt;
-}
-
-// Each CPU has a scheduler's clock of its own, without the time that interrupts and other virtual machines have taken:
-// two moments can only be compared if they are of one.
-class OnCpu {
-public:
-    explicit OnCpu(size_t cpu) {
-        cpu_set_t one;
-        CPU_ZERO(&one);
-        CPU_SET(cpu, &one);
-        there_ = sched_getaffinity(0, sizeof before_, &before_) == 0 && sched_setaffinity(0, sizeof one, &one) == 0;
-    }
-    ~OnCpu() {
-        if (there_) sched_setaffinity(0, sizeof before_, &before_);
-    }
-    OnCpu(const OnCpu&) = delete;
-    explicit operator bool() const { return there_; }
-
-private:
-    cpu_set_t before_{};
-    bool there_;
-};
-
 }  // namespace
 
 std::optional<Asleep> time_asleep(HomeTid tid) {
     if (TaskStatus(tid).state() != 'S') return std::nullopt;
     auto then = scheduled(std::to_string(tid.value));
-    auto cpu = last_cpu(tid);
-    OnCpu there(cpu.value_or(0));
-    if (!cpu || !there) return std::nullopt;
+    // Each CPU has a scheduler's clock of its own, so two moments can only be compared if they are of one.
+    OnCpu there(last_cpu(tid));
+    if (!there) return std::nullopt;
     sched_yield();  // else our own moment may be as old as a tick
     auto now = scheduled("thread-self");
     if (!then || !now || now->last_ran < then->last_ran) return std::nullopt;

@@ -170,7 +170,8 @@ struct RecallPipe {
     Id id = 0;
 };
 
-// With Feature::found_files: no other descriptor refers to this open file, which is regular.
+// With Feature::found_files: no other descriptor refers to this open file, which is regular. A search finds all such
+// descriptors of the process.
 struct Confined {
     HomeTid tid;
     int32_t fd = 0;

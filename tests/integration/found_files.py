@@ -79,6 +79,21 @@ def case_a_file_from_before_a_move_is_written_and_sought_on_the_node(ctx):
     ctx.expect(written == b"head" + b"ab" * 2000 + b"cd", f"it has written {written[:40]!r}…")
 
 
+def case_one_search_finds_all_files_from_before_a_move(ctx):
+    let_age(users_file(ctx, "records", RECORDS), 0.05)
+    guest = guest_that_has_opened_at_home(ctx, "files = [os.open('records', 0) for _ in range(40)]")
+    guest.gives("all(int(os.read(f, 8)) == number for number in range(200) for f in files)", True)
+    guest.has_served("read", 7000)
+
+
+def case_a_file_from_before_a_move_is_read_on_the_node_while_a_child_computes(ctx):
+    let_age(users_file(ctx, "records", RECORDS), 0.05)
+    guest = guest_that_has_opened_at_home(ctx, "child = os.fork()\nwhile not child: pass\nf = os.open('records', 0)")
+    guest.gives("[int(os.read(f, 8)) for _ in range(5000)] == list(range(5000))", True)
+    guest.does("os.kill(child, 9); os.wait()")
+    guest.has_served("read", 4000)
+
+
 def case_an_offset_that_another_process_shares_stays_at_home(ctx):
     let_age(users_file(ctx, "records", RECORDS), 0.05)
     script, node = Script(ctx), ctx.stage.node().address

@@ -519,7 +519,11 @@ void Delegations::take(const Confined& found) {
     auto& table = tables_[p.pid];
     CallsInFlight crossing;
     crossing.add(guests_, p, found.fd, t);
-    if (crossing.others || table.changed.time_since_epoch().count() >= found.asked) return;
+    // Another thread may have closed it without waiting for home.
+    const auto changed = std::max(table.changed, p.descriptors->last_close());
+    if (crossing.others || changed.time_since_epoch().count() >= found.asked) return;
+    if (const auto* known = p.descriptors->file(found.fd); known && (known->is_confined || known->is_pinned)) return;
+    if (find(p.pid, found.fd)) return;
     p.descriptors->confine(found.fd, found.flags);
     table.descriptors[found.fd].asks = Backoff(1);
 }

@@ -75,6 +75,7 @@ void DescriptorTable::confine(int fd, int flags) {
 void DescriptorTable::close(int fd) {
     changes_++;
     used_.erase(fd);
+    last_close_ = std::chrono::steady_clock::now();
 }
 
 void DescriptorTable::doubt_from(int fd) {

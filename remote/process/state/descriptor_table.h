@@ -75,6 +75,7 @@ public:
     // Home has found no other descriptor of this regular file.
     void confine(int fd, int flags);
     void close(int fd);
+    [[nodiscard]] std::chrono::steady_clock::time_point last_close() const { return last_close_; }
     // Whether `fd` and higher unknown numbers are free is no longer known.
     void doubt_from(int fd);
     // The descriptors in this range may or may not stay open.
@@ -108,6 +109,7 @@ private:
 
     std::map<int, Descriptor> used_;
     int known_below_ = 0, newest_ = -1;
+    std::chrono::steady_clock::time_point last_close_;
     uint64_t changes_ = 0, replacements_ = 0;
     bool may_hold_locks_ = true;
 };

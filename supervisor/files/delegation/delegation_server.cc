@@ -37,6 +37,11 @@ CallHead as_call(int fd, const Seek& seek) {
     return {.nr = SYS_lseek, .args = {static_cast<uint64_t>(fd), static_cast<uint64_t>(seek.distance), SEEK_CUR}};
 }
 
+bool is_confinable(int fd) {
+    struct stat file{};
+    return fstat(fd, &file) == 0 && S_ISREG(file.st_mode) && !(fcntl(fd, F_GETFL) & O_PATH) && is_ordinary_file(fd);
+}
+
 // A device must not get the mount's ioctl, so it is made only where the call may lead to a served file.
 bool may_use_export(DeputyThread& t, const HomeCall& call) {
     if (!opens(call.nr)) {
@@ -439,9 +444,10 @@ bool DelegationServer::apply(const WantHolders& want) {
     if (S_ISFIFO(file.st_mode) && setup_.node_features.has(Feature::local_pipes)) {
         copy.reset();
         pipes_.offer(holder, want.asked);
-    } else if (S_ISREG(file.st_mode) && setup_.node_features.has(Feature::found_files) &&
-               is_ordinary_file(copy.get()) && scan_.is_only_holder(holder, copy.get())) {
-        send(Confined{want.tid, want.fd, want.asked, fcntl(copy.get(), F_GETFL)});
+    } else if (is_confinable(copy.get()) && setup_.node_features.has(Feature::found_files)) {
+        for (int number : scan_.unshared_descriptors(holder))
+            if (auto found = borrow({holder.pid, number}); found && is_confinable(found.get()))
+                send(Confined{want.tid, number, want.asked, fcntl(found.get(), F_GETFL)});
     }
     return true;
 }

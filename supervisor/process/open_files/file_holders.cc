@@ -9,6 +9,7 @@
 
 #include "loader/dump/held_files.h"
 #include "loader/os/local_files.h"
+#include "loader/os/on_cpu.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
 #include "loader/procfs/descriptor_info.h"
@@ -31,6 +32,15 @@ bool has_descriptors_in_transit(HomePid pid, const std::multimap<std::string, in
     });
 }
 
+bool is_shared_with(FileHolder holder, const std::string& name, HomePid pid,
+                    const std::multimap<std::string, int>& descriptors) {
+    const auto [first, end] = descriptors.equal_range(name);
+    return std::any_of(first, end, [&](const auto& each) {
+        const bool is_holder = pid == holder.pid && each.second == holder.fd;
+        return !is_holder && may_be_same_open_file(holder, {pid, each.second});
+    });
+}
+
 // A process that may have inherited the holder's descriptors, or passed them down. Those that run a command under
 // another user, such as sudo, only wait for it.
 bool is_relative(HomePid pid, HomePid holder) {
@@ -43,29 +53,28 @@ bool is_relative(HomePid pid, HomePid holder) {
     return status.number("Uid") == getuid() || !std::ranges::count(ancestors_of(holder), pid);
 }
 
-// How often each live thread has left a CPU. Nothing if one of them is running.
-std::optional<std::map<HomeTid, uint64_t>> switches_at_rest(HomePid pid) {
+// The CPU of a thread that runs. We would starve beside a realtime thread.
+std::optional<size_t> cpu_to_take_from(HomePid pid) {
+    for (const auto tid : tasks_of(pid)) {
+        if (TaskStatus(tid).state() != 'R') continue;
+        const int policy = sched_getscheduler(tid.value) & ~SCHED_RESET_ON_FORK;
+        if (policy == SCHED_OTHER || policy == SCHED_BATCH || policy == SCHED_IDLE) return last_cpu(tid);
+    }
+    return std::nullopt;
+}
+
+// How often each live thread has left a CPU. Nothing if one of them may be on a CPU.
+std::optional<std::map<HomeTid, uint64_t>> switches_at_rest(HomePid pid, const OnCpu& here) {
     std::map<HomeTid, uint64_t> switches;
     for (const auto tid : tasks_of(pid)) {
+        const bool is_displaced = here.displaces(tid);
         const TaskStatus status(tid);
-        if (status.state() == 'R') return std::nullopt;
+        if (status.state() == 'R' && !is_displaced) return std::nullopt;
         if (status.has_ended()) continue;
         switches[tid] = status.number("voluntary_ctxt_switches").value_or(0) +
                         status.number("nonvoluntary_ctxt_switches").value_or(0);
     }
     return switches;
-}
-
-// A list of descriptors is complete only if its process has not run meanwhile, because dup2 can move one out of the
-// reader's way. A thread may have a table of its own, and a non-dumpable or setuid process shows none.
-bool may_relative_hold(HomePid pid, const std::function<bool(HomePid, const std::multimap<std::string, int>&)>& holds) {
-    const auto before = switches_at_rest(pid);
-    if (!before) return true;
-    auto thread_may_hold = [&](const auto& each) {
-        const auto descriptors = descriptors_unless_locked(each.first);
-        return descriptors.empty() || holds(HomePid(each.first.value), descriptors);
-    };
-    return std::ranges::any_of(*before, thread_may_hold) || switches_at_rest(pid) != before;
 }
 
 }  // namespace
@@ -125,44 +134,79 @@ std::string find_other_user(int fd, const std::function<bool(HomePid)>& is_in_gr
 }
 
 std::optional<std::vector<FileHolder>> HolderScan::holders_of(int ours) {
-    return search(ours, [](HomePid, const Descriptors&) { return false; });
+    const auto name = link_of_descriptor(ours);
+    std::vector<FileHolder> holders;
+    auto collect = [&](HomePid pid, const Descriptors& descriptors) {
+        for (auto [at, end] = descriptors.equal_range(name); at != end; ++at) holders.push_back({pid, at->second});
+        return false;
+    };
+    if (!search(collect) || name != link_of_descriptor(ours)) return std::nullopt;
+    return holders;
 }
 
 // Each open file is compared while its process is looked at, because that may close it after a fork.
-bool HolderScan::is_only_holder(FileHolder holder, int ours) {
-    const auto name = link_of_descriptor(ours);
-    auto holds = [&](HomePid pid, const Descriptors& descriptors) {
-        auto is_other_holder = [&](const auto& each) {
-            const bool is_holder = pid == holder.pid && each.second == holder.fd;
-            return !is_holder && may_be_same_open_file({HomePid(getpid()), ours}, {pid, each.second});
-        };
-        const auto [first, end] = descriptors.equal_range(name);
-        return std::any_of(first, end, is_other_holder) || has_descriptors_in_transit(pid, descriptors);
+std::vector<int> HolderScan::unshared_descriptors(FileHolder wanted) {
+    if (!is_affordable()) return {};
+    auto unshared = descriptors_unless_locked(HomeTid(wanted.pid.value));
+    std::erase_if(unshared, [](const auto& each) { return !each.first.starts_with('/'); });
+    auto rules_out = [&](HomePid pid, const Descriptors& descriptors) {
+        std::erase_if(unshared, [&](const auto& ours) {
+            return is_shared_with({wanted.pid, ours.second}, ours.first, pid, descriptors);
+        });
+        auto is_wanted = [&](const auto& each) { return each.second == wanted.fd; };
+        return std::ranges::none_of(unshared, is_wanted) || has_descriptors_in_transit(pid, descriptors);
     };
-    auto may_hold = [&](HomePid pid, const Descriptors& descriptors) {
-        return holds(pid, descriptors) || (is_relative(pid, holder.pid) && may_relative_hold(pid, holds));
+    auto spoils = [&](HomePid pid, const Descriptors& descriptors) {
+        return rules_out(pid, descriptors) || (is_relative(pid, wanted.pid) && !search_at_rest(pid, rules_out));
     };
-    return search(ours, may_hold) && name == link_of_descriptor(ours);
+    if (!search(spoils)) return {};
+    // A file that has been renamed meanwhile may have been missed in other processes.
+    std::vector<int> numbers;
+    for (const auto& [name, number] : descriptors_unless_locked(HomeTid(wanted.pid.value))) {
+        const auto [first, end] = unshared.equal_range(name);
+        if (std::find(first, end, Descriptors::value_type(name, number)) != end) numbers.push_back(number);
+    }
+    return numbers;
 }
 
-std::optional<std::vector<FileHolder>> HolderScan::search(
-    int ours, const std::function<bool(HomePid, const Descriptors&)>& spoils) {
-    constexpr int kTimePerScanTime = 50;
-    constexpr std::chrono::seconds kAdvance{5};
-    const auto now = std::chrono::steady_clock::now();
-    if (paid_at_ > now + kAdvance) return std::nullopt;
+// A list of descriptors is complete only if its process has not run meanwhile, because dup2 can move one out of the
+// reader's way. A thread may have a table of its own, and a non-dumpable or setuid process shows none.
+bool HolderScan::search_at_rest(HomePid pid, const Visitor& spoils) {
+    constexpr int kAttempts = 3;
+    for (int attempt = 0; attempt < kAttempts; attempt++) {
+        const auto cpu = cpu_to_take_from(pid);
+        const auto began = std::chrono::steady_clock::now();
+        const OnCpu here(cpu);
+        charge(std::chrono::steady_clock::now() - began);
+        const auto before = switches_at_rest(pid, here);
+        if (!before) continue;
+        for (const auto& [tid, switches] : *before) {
+            const auto descriptors = descriptors_unless_locked(tid);
+            if (descriptors.empty() || spoils(HomePid(tid.value), descriptors)) return false;
+        }
+        if (switches_at_rest(pid, here) == before) return true;
+    }
+    return false;
+}
+
+bool HolderScan::search(const Visitor& spoils) {
+    if (!is_affordable()) return false;
     const auto before = used_cpu_time();
-    const auto name = link_of_descriptor(ours);
-    std::vector<FileHolder> holders;
     const auto outcome = search_holders([&](HomePid pid) {
-        if (pid.value == getpid()) return false;
-        const auto descriptors = descriptors_unless_locked(HomeTid(pid.value));
-        for (auto [at, end] = descriptors.equal_range(name); at != end; ++at) holders.push_back({pid, at->second});
-        return spoils(pid, descriptors);
+        return pid.value != getpid() && spoils(pid, descriptors_unless_locked(HomeTid(pid.value)));
     });
-    paid_at_ = std::max(paid_at_, now) + kTimePerScanTime * (used_cpu_time() - before);
-    if (outcome != HolderSearch::none || name != link_of_descriptor(ours)) return std::nullopt;
-    return holders;
+    charge(used_cpu_time() - before);
+    return outcome == HolderSearch::none;
+}
+
+bool HolderScan::is_affordable() const {
+    constexpr std::chrono::seconds kAdvance{5};
+    return paid_at_ <= std::chrono::steady_clock::now() + kAdvance;
+}
+
+void HolderScan::charge(std::chrono::nanoseconds cost) {
+    constexpr int kTimePerScanTime = 50;
+    paid_at_ = std::max(paid_at_, std::chrono::steady_clock::now()) + kTimePerScanTime * cost;
 }
 
 }  // namespace omx

@@ -31,15 +31,19 @@ class HolderScan {
 public:
     // Other processes' descriptors with the same name in /proc. Nothing if they are not known.
     std::optional<std::vector<FileHolder>> holders_of(int ours);
-    // Whether no other process has this open file, and the holder has it once. `ours` is a copy. False if that is not
-    // known.
-    bool is_only_holder(FileHolder, int ours);
+    // The descriptors of files that the process is known to share with no other descriptor. The search is given up once
+    // the wanted one turns out to be shared.
+    std::vector<int> unshared_descriptors(FileHolder wanted);
 
 private:
     using Descriptors = std::multimap<std::string, int>;
-    // `spoils` sees each process, and ends the search without a result by returning true.
-    std::optional<std::vector<FileHolder>> search(int ours,
-                                                  const std::function<bool(HomePid, const Descriptors&)>& spoils);
+    // It sees each process, and spoils the search by returning true.
+    using Visitor = std::function<bool(HomePid, const Descriptors&)>;
+    // These return whether the search is complete.
+    bool search(const Visitor&);
+    bool search_at_rest(HomePid, const Visitor&);
+    [[nodiscard]] bool is_affordable() const;
+    void charge(std::chrono::nanoseconds cost);
 
     std::chrono::steady_clock::time_point paid_at_;
 };
