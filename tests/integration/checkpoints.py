@@ -251,6 +251,23 @@ def case_a_process_that_begins_to_keep_secrets_loses_its_checkpoint(ctx):
     keeps_its_secrets(ctx, "keys = ctypes.create_string_buffer(2 << 20); libc.mlock(keys, 2 << 20)", "locked memory")
 
 
+def case_a_lock_that_fails_does_not_cost_the_checkpoint(ctx):
+    script = Script(ctx)
+    program = ("import ctypes, sys, time; print('ready'); sys.stdin.readline(); "
+               "print('gives', ctypes.CDLL(None).mlock(ctypes.c_long(4096), 2 << 20))\n"
+               "while time.process_time() < 1.5: pass\nprint('done'); sys.stdin.readline()")
+    job = script.start("run", "--local-node", "--recover=auto", "/usr/bin/python3", "-uSc", program)
+    script.says(job, "ready")
+    script.call("checkpoint", job.pid)
+    job.stdin.write(b"\n")
+    job.stdin.flush()
+    script.says(job, "gives -1")
+    script.says(job, "done")
+    said = script.call("why", job.pid)[0]
+    ctx.expect("locked" not in said and "deleted" not in said, f"why says {said!r}")
+    script.ends(job, 0, given=b"\n")
+
+
 def case_privilege_does_not_put_secrets_on_the_disk(ctx):
     if os.getuid() != 0:
         ctx.skip("it needs root")

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <linux/capability.h>
 #include <sched.h>
-#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -61,11 +60,12 @@ Status check_dumpable(HomeTid tid) {
 
 void SecrecyWatch::on_call(uint32_t nr, const CallArgs& args) {
     may_have_changed_ |= nr == SYS_prctl ? args[0] == PR_SET_DUMPABLE : changed_by(nr) == Changes::rights;
-    // A guest without credit would keep its checkpoint until it could afford the next attempt.
-    const bool locks_much = nr == SYS_mlockall
-                                ? (args[0] & MCL_CURRENT) != 0
-                                : (nr == SYS_mlock || nr == SYS_mlock2) && args[1] > LockedPages::kMostBytes;
-    if (locks_much) reason_ = "it has locked memory beyond 1 MiB";
+    may_have_locked_ |=
+        nr == SYS_mlockall || ((nr == SYS_mlock || nr == SYS_mlock2) && args[1] > LockedPages::kMostBytes);
+}
+
+void SecrecyWatch::on_locked(uint64_t bytes) {
+    if (bytes > LockedPages::kMostBytes) reason_ = "it has locked memory beyond 1 MiB";
 }
 
 void SecrecyWatch::on_refusal(const Error& why) {

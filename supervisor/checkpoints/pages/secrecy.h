@@ -19,14 +19,17 @@ class SecrecyWatch {
 public:
     void on_call(uint32_t nr, const CallArgs&);
     void on_refusal(const Error&);
+    // Only the node learns whether a lock succeeds, so it must be asked how much is locked.
+    [[nodiscard]] bool may_have_locked() const { return may_have_locked_; }
+    void on_locked(uint64_t bytes);
 
     // Why what is stored of the guest must be deleted, or empty.
     const std::string& reason(HomeTid);
     void reset() { *this = {}; }
-    OMX_FIELDS(may_have_changed_, reason_)
+    OMX_FIELDS(may_have_changed_, may_have_locked_, reason_)
 
 private:
-    bool may_have_changed_ = false;
+    bool may_have_changed_ = false, may_have_locked_ = false;
     std::string reason_;
 };
 

@@ -1,5 +1,6 @@
 #include "supervisor/migration/to_checkpoint/checkpoint_planner.h"
 
+#include "loader/os/proc_fields.h"
 #include "protocol/base/clocks.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/files/procfs/proc_queries.h"
@@ -64,12 +65,20 @@ void CheckpointPlanner::tick() {
     ring_at(next, now);
 }
 
-// Only the node knows a guest's CPU time. It is asked ahead, because a call cannot wait for the answer.
-void CheckpointPlanner::update_budget(HomePid pid, Protection& guest, double now) {
+// Only the node knows a guest's CPU time and locked memory. It is asked ahead, because a call cannot wait for the
+// answer.
+void CheckpointPlanner::ask_node(HomePid pid, Protection& guest, double now) {
     constexpr double kAmpleS = 1;
     const bool has_enough = protections_.budgets().credit(pid) > kAmpleS + 2 * guest.schedule.expected_pause();
-    if (has_enough || guest.mode == RecoverMode::always || protections_.ends_soon(pid)) return;
+    const bool needs_credit = !has_enough && guest.mode != RecoverMode::always && !protections_.ends_soon(pid);
+    const bool may_store_secrets = guest.pages && guest.secrecy.may_have_locked();
+    if (!needs_credit && !may_store_secrets) return;
     if (!guest.schedule.take_turn_to_ask(now)) return;
+    auto on_status = [this, pid](const std::optional<std::string>& status) {
+        if (auto* still = protections_.find(pid); still && status)
+            still->secrecy.on_locked(field_number(*status, "VmLck").value_or(0) << 10);
+    };
+    if (may_store_secrets) queries_.ask({.task = HomeTid(pid.value), .file = ProcFile::status}, false, on_status);
     queries_.ask_cpu_time(pid, [this, pid](double seconds) {
         const auto* still = protections_.find(pid);
         if (!still) return;
@@ -81,7 +90,7 @@ void CheckpointPlanner::update_budget(HomePid pid, Protection& guest, double now
 double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
     const auto& schedule = guest.schedule;
     if (removes_secrets(p, guest)) return now;
-    update_budget(p.pid, guest, now);
+    ask_node(p.pid, guest, now);
     if (checkpointer_.has_client(p.pid)) {
         if (can_be_asked(p)) first_.finish(p), checkpointer_.start(p, CheckpointPurpose::forced, std::nullopt);
         return now + kRetry;

@@ -40,7 +40,7 @@ private:
     };
     void ring_at(double time, double now);
     void tick();
-    void update_budget(HomePid, Protection&, double now);
+    void ask_node(HomePid, Protection&, double now);
     // Returns the time of the next look.
     double tend(Process&, Protection&, double now);
     bool removes_secrets(Process&, Protection&);
