@@ -2,11 +2,17 @@
 from .events import event, rows_of
 from .jobs import CHILDREN, FIRST, OUTSIDER, do, step
 
-SOLE, SHARED, DOUBLED, OUTPUT = 3, 4, 5, 7
+SPARE, SOLE, SHARED, DOUBLED, OUTPUT = 2, 3, 4, 5, 7
 
 
 def moved_descriptors(disturbances):
     chance, child = disturbances.chance, CHILDREN[0]
+    hiding = chance.choice(["not", "not", "by renumbering", "in a thread's own table"])
+    has_own_table = hiding == "in a thread's own table"
+    sharer, its_slot = (f"{child}.1", SPARE) if has_own_table else (child, SHARED)
+
+    def takes(slot):
+        return [*[f"take {slot} 10"] * 5, "sleep 1"] * 6
 
     def reads(slot):
         return [f"{chance.choice([20, 60])}*read {slot} {chance.choice([10, 900])}", f"tell {slot}"]
@@ -22,15 +28,20 @@ def moved_descriptors(disturbances):
             [(FIRST, [*reads(SOLE), f"{chance.choice(['child', 'program'])} read {SOLE} 10", *reads(SOLE)])],
             [(FIRST, [*reads(SOLE), f"read {SOLE} 1100000", f"seek {SOLE} {chance.randrange(9999)}", f"flags {SOLE}"])],
             [(FIRST, reads(SOLE)), (OUTSIDER, [f"write big {chance.choice('xy')} 900000 w"]), (FIRST, reads(SOLE))],
-            [(FIRST, reads(SHARED)), (child, reads(SHARED)), (FIRST, reads(SHARED))],
+            [(FIRST, reads(SHARED)), (sharer, reads(its_slot)), (FIRST, reads(SHARED))],
             [(FIRST, [*reads(DOUBLED), *reads(DOUBLED + 1), *reads(DOUBLED)])],
             [(FIRST, writes()), (OUTSIDER, ["cat u/moved"])]])
-    takes = [*[f"take {SHARED} 10"] * 5, "sleep 1"] * 6
-    steps = [do(FIRST, f"open {SHARED} big r", f"read {SHARED} 10"), step(f"fork {child}"),
-             do(FIRST, f"open {SOLE} big r", f"read {SOLE} 10", f"open {DOUBLED} big r", f"dup {DOUBLED} {DOUBLED + 1}",
-                f"open {OUTPUT} u/moved {chance.choice(['wct', 'bct', 'wca'])}", f"put {OUTPUT} h 10"),
-             disturbances.departure(), step(f"count-found-offset {SOLE}"), disturbances.placement(child),
-             step("unordered plain at-once", (FIRST, takes), (child, takes))]
+    # A shell moves a descriptor away and back around each redirection.
+    renumbering = [*[f"take {SHARED} 10"] * 4, f"dup {SHARED} {SPARE}", f"close {SHARED}",
+                   *[f"take {SPARE} 10"] * 4, f"dup {SPARE} {SHARED}", f"close {SPARE}", "sleep 1"] * 3
+    steps = [do(FIRST, f"open {SHARED} big r", f"read {SHARED} 10"), step(f"fork {child}")]
+    if has_own_table:
+        steps += [do(sharer, "unshare descriptors", f"dup {SHARED} {SPARE}"), do(child, f"close {SHARED}")]
+    steps += [do(FIRST, f"open {SOLE} big r", f"read {SOLE} 10", f"open {DOUBLED} big r", f"dup {DOUBLED} {DOUBLED + 1}",
+                 f"open {OUTPUT} u/moved {chance.choice(['wct', 'bct', 'wca'])}", f"put {OUTPUT} h 10"),
+              disturbances.departure(), step(f"count-found-offset {SOLE}"), disturbances.placement(child),
+              step("unordered plain at-once", (FIRST, takes(SHARED)),
+                   (sharer, renumbering if hiding == "by renumbering" else takes(its_slot)))]
     for _ in range(10):
         steps += [step("do", *one_use()), *disturbances.maybe()]
     return steps + [step(f"exit {child}"), do(FIRST, *reads(SHARED), *reads(SHARED), *writes()),

@@ -31,6 +31,21 @@ for count in range(1, 6):
     seen += [sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) >= 0.05 * count,
              sum(os.times()[2:4]) >= 0.05 * count - 0.041]
 print(all(seen))"""
+# Each forwarded call ends the node's right to answer, so that the threads' questions to home cross.
+CROSSES = """
+import ctypes, os, threading
+libc, verdicts = ctypes.CDLL(None), []
+def ask():
+    usage, seen = (ctypes.c_long * 18)(), []
+    for count in range(3000):
+        libc.getrusage(0, usage)
+        seen.append((usage[0] + usage[2]) * 1000000 + usage[1] + usage[3])
+        if count % 3 == 0:
+            libc.getpriority(0, 0)
+    verdicts.append(seen == sorted(seen))
+threads = [threading.Thread(target=ask) for _ in range(4)]
+[thread.start() for thread in threads], [thread.join() for thread in threads]
+print(verdicts.count(True))"""
 
 
 def case_a_guest_reads_its_growing_usage_without_round_trips(ctx):
@@ -42,6 +57,10 @@ def case_a_guest_reads_its_growing_usage_without_round_trips(ctx):
 
 def case_the_usage_of_children_shows_right_after_a_wait(ctx):
     Script(ctx).call("run", "--on", ctx.stage.node().address, "/usr/bin/python3", "-Sc", WAITS, out=r"\ATrue\n\Z")
+
+
+def case_no_thread_sees_the_usage_go_back(ctx):
+    Script(ctx).call("run", "--on", ctx.stage.node().address, "/usr/bin/python3", "-Sc", CROSSES, out=r"\A4\n\Z")
 
 
 def case_a_bad_question_for_usage_fails_on_a_node_too(ctx):
