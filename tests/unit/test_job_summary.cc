@@ -37,7 +37,7 @@ TEST_CASE("the bottleneck is what tasks have waited for, or else what has kept m
     summary.add({.cpu_s = 2.6F, .bottleneck = Bottleneck::processes});
     CHECK(summary.lines(10).back().starts_with("bottleneck: too few processes"));
     summary.add({.node = "lab1", .cpu_s = 18, .node_cpus = 2});
-    CHECK(summary.lines(10).back().starts_with("bottleneck: the cluster's CPUs"));
+    CHECK_FALSE(summary.lines(10).back().starts_with("bottleneck"));
     summary = JobSummary(0, false);
     summary.add({.node = "lab1", .cpu_s = 19, .node_cpus = 2});
     CHECK(summary.lines(10).back().starts_with("bottleneck: the cluster's CPUs"));

@@ -103,8 +103,8 @@ Bottleneck JobSummary::bottleneck(double elapsed_s) const {
     for (const auto* amounts : {&wait_s_, &cpu_s_by_bottleneck_}) {
         auto most = std::ranges::max_element(*amounts, {}, [](auto& each) { return each.second; });
         if (most == amounts->end() || most->second < kTellingShare * elapsed_s) continue;
-        // Between two tasks a CPU is free for a moment even in a full cluster.
-        if (most->first == Bottleneck::processes && are_nodes_full) return Bottleneck::cpus;
+        // Either other nodes were idle, or a CPU was free only for a moment between two tasks.
+        if (most->first == Bottleneck::processes && are_nodes_full) return Bottleneck::unknown;
         if (most->first != Bottleneck::unknown) return most->first;
     }
     if (calls_s_ > std::max(cpu_s / 2, kTellingShare * elapsed_s)) return Bottleneck::calls;
