@@ -249,6 +249,7 @@ def keeps_its_secrets(ctx, secret, why, before=(), under=()):
 def case_a_process_that_begins_to_keep_secrets_loses_its_checkpoint(ctx):
     keeps_its_secrets(ctx, "libc.prctl(4, 0)", "not dumpable")
     keeps_its_secrets(ctx, "keys = ctypes.create_string_buffer(2 << 20); libc.mlock(keys, 2 << 20)", "locked memory")
+    keeps_its_secrets(ctx, "import mmap; keys = mmap.mmap(-1, 2 << 20, mmap.MAP_PRIVATE | 0x2000)", "locked memory")
 
 
 def case_a_lock_that_fails_does_not_cost_the_checkpoint(ctx):

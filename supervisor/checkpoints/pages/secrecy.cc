@@ -10,6 +10,7 @@
 
 #include "protocol/base/child_process.h"
 #include "protocol/base/unique_fd.h"
+#include "protocol/syscalls/judges.h"
 #include "supervisor/checkpoints/pages/locked_pages.h"
 
 namespace omx {
@@ -60,12 +61,15 @@ Status check_dumpable(HomeTid tid) {
 
 void SecrecyWatch::on_call(uint32_t nr, const CallArgs& args) {
     may_have_changed_ |= nr == SYS_prctl ? args[0] == PR_SET_DUMPABLE : changed_by(nr) == Changes::rights;
-    may_have_locked_ |=
-        nr == SYS_mlockall || ((nr == SYS_mlock || nr == SYS_mlock2) && args[1] > LockedPages::kMostBytes);
+    may_have_locked_ |= locks_memory(nr, args);
 }
 
-void SecrecyWatch::on_locked(uint64_t bytes) {
-    if (bytes > LockedPages::kMostBytes) reason_ = "it has locked memory beyond 1 MiB";
+// An exposed guest's pages are of use only to its next checkpoint, which an idle one may never afford.
+void SecrecyWatch::on_locked(uint64_t bytes, bool is_exposed) {
+    if (bytes > LockedPages::kMostBytes)
+        reason_ = "it has locked memory beyond 1 MiB";
+    else if (bytes > 0 && is_exposed)
+        reason_ = "its last checkpoint had pages that it has locked since";
 }
 
 void SecrecyWatch::on_refusal(const Error& why) {

@@ -21,7 +21,7 @@ public:
     void on_refusal(const Error&);
     // Only the node learns whether a lock succeeds, so it must be asked how much is locked.
     [[nodiscard]] bool may_have_locked() const { return may_have_locked_; }
-    void on_locked(uint64_t bytes);
+    void on_locked(uint64_t bytes, bool is_exposed);
 
     // Why what is stored of the guest must be deleted, or empty.
     const std::string& reason(HomeTid);

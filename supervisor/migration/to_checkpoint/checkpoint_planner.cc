@@ -76,7 +76,7 @@ void CheckpointPlanner::ask_node(HomePid pid, Protection& guest, double now) {
     if (!guest.schedule.take_turn_to_ask(now)) return;
     auto on_status = [this, pid](const std::optional<std::string>& status) {
         if (auto* still = protections_.find(pid); still && status)
-            still->secrecy.on_locked(field_number(*status, "VmLck").value_or(0) << 10);
+            still->secrecy.on_locked(field_number(*status, "VmLck").value_or(0) << 10, !still->epoch);
     };
     if (may_store_secrets) queries_.ask({.task = HomeTid(pid.value), .file = ProcFile::status}, false, on_status);
     queries_.ask_cpu_time(pid, [this, pid](double seconds) {
