@@ -5,7 +5,7 @@ from .jobs import FIRST, NODES, step
 class Disturbances:
     def __init__(self, chance, place, recover, container):
         self.chance, self.place, self.recover, self.container = chance, place, recover, container
-        self.may_restore = True
+        self.may_restore, self.has_restored = True, False
 
     def departure(self, name=FIRST):
         return step(f"move {self.chance.choice(NODES)} {name}")
@@ -18,7 +18,9 @@ class Disturbances:
         chance, node = self.chance, self.chance.choice(NODES)
         leave = step(f"leave {node} {name}")
         if chance.random() < 0.08:
-            return [leave, step(chance.choice(["save", "restore at-once" if self.may_restore else "save"]))]
+            event = chance.choice(["save", "restore at-once" if self.may_restore else "save"])
+            self.has_restored |= event != "save"
+            return [leave, step(event)]
         ways = [[self.departure(name)], [self.departure(name)], [step(f"move {node}")],
                 [leave, step(f"move home {name}")], [step(f"move home {name}"), self.departure(name)]]
         if self.recover != "off":

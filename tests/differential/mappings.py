@@ -47,8 +47,10 @@ class Mappings:
         slot, access = view.number, "b" if view.is_writable else "r"
         flags = access if view.sharing == "shared" else "r"
         closes = view.has_flock or self.chance.random() < 0.5
-        # In a container, such a mapping rightly keeps a process at home once its descriptor is closed.
-        closes = closes and not (self.disturbances.container and flags == "b")
+        # With its own pids, a process rightly stays at home once the descriptor of such a mapping is closed.
+        if flags == "b":
+            closes = closes and not (self.disturbances.container or self.disturbances.has_restored)
+            self.disturbances.may_restore &= not closes
         # An overlay copies a file at its first change, and older mappings natively keep showing the original.
         return [*[do(OUTSIDER, f"write {view.path} a 0 w", "sleep 25")] * view.file_changes,
                 do(FIRST, f"open {slot} {view.path} {flags}", *[f"lock {slot} flock read"] * view.has_flock,
@@ -109,7 +111,7 @@ class Mappings:
         steps += [do(name, *(f"view-end {view.number}" for view in self.views)) for name in self.members]
         steps.append(do(FIRST, *(f"{'cat' if size else 'stat'} {path}" for path, size in self.sizes.items())))
         steps += self.checks(FIRST)
-        return steps + [step(f"compared {MAPPED_FLOCK}")] * (not self.disturbances.may_restore)
+        return steps + [step(f"compared {MAPPED_FLOCK}")] * any(view.has_flock for view in self.views)
 
 
 def twin_mappings(disturbances):

@@ -37,7 +37,8 @@ def moved_descriptors(disturbances):
     steps = [do(FIRST, f"open {SHARED} big r", f"read {SHARED} 10"), step(f"fork {child}")]
     if has_own_table:
         steps += [do(sharer, "unshare descriptors", f"dup {SHARED} {SPARE}"), do(child, f"close {SHARED}")]
-    steps += [do(FIRST, f"open {SOLE} big r", f"read {SOLE} 10", f"open {DOUBLED} big r", f"dup {DOUBLED} {DOUBLED + 1}",
+    steps += [do(FIRST, f"open {SOLE} big r", f"read {SOLE} 10", f"open {DOUBLED} big r",
+                 f"dup {DOUBLED} {DOUBLED + 1}",
                  f"open {OUTPUT} u/moved {chance.choice(['wct', 'bct', 'wca'])}", f"put {OUTPUT} h 10"),
               disturbances.departure(), step(f"count-found-offset {SOLE}"), disturbances.placement(child),
               step("unordered plain at-once", (FIRST, takes(SHARED)),
