@@ -19,6 +19,8 @@ def share():
         for number in [100, 101] * 50:
             old, file = file, os.dup2(file, number)
             os.close(old)
+    while sys.argv[1] == "renamed" and not select.select([go], [], [], 0)[0]:
+        os.rename("records", "away"), os.rename("away", "records")
     os.read(go, 1)
     if sys.argv[1] == "in-transit":
         file, = socket.recv_fds(theirs, 1, 1)[1]
@@ -30,6 +32,7 @@ def share_in_own_table(steps):
     steps.wait()
     share()
 if not os.fork():
+    os.setsid()
     if sys.argv[1] == "non-dumpable":
         ctypes.CDLL(None).prctl(4, 0)
     if sys.argv[1] == "in-transit":
@@ -97,8 +100,8 @@ def case_a_file_from_before_a_move_is_read_on_the_node_while_a_child_computes(ct
 def case_an_offset_that_another_process_shares_stays_at_home(ctx):
     let_age(users_file(ctx, "records", RECORDS), 0.05)
     script, node = Script(ctx), ctx.stage.node().address
-    for how in "plain", "non-dumpable", "in-transit", "renumbered", "own-table":
-        job = script.start("run", "--home", "--stats=stats", "/usr/bin/python3", "-Sc", SHARES, how)
+    for how in "plain", "non-dumpable", "in-transit", "renumbered", "renamed", "own-table":
+        job = script.start("run", "--home", "/usr/bin/python3", "-Sc", SHARES, how)
         read_line(job.stdout.fileno(), ctx.stage.timeout_s)
         script.call("migrate", job.pid, node)
         script.ends(job, 0, out=r"\A20000 True\n\Z", given=b"\n")

@@ -518,7 +518,7 @@ void Delegations::take(const Confined& found) {
     hooks_.end_loans(p.pid);
     auto& table = tables_[p.pid];
     CallsInFlight crossing;
-    crossing.add(guests_, p, found.fd, t);
+    crossing.add(guests_, p, found.fd, t->call.is_pending() && t->call.current().nr == SYS_lseek ? t : nullptr);
     // Another thread may have closed it without waiting for home.
     const auto changed = std::max(table.changed, p.descriptors->last_close());
     if (crossing.others || changed.time_since_epoch().count() >= found.asked) return;

@@ -6,6 +6,7 @@
 #include <thread>
 
 #include "loader/dump/capture.h"
+#include "loader/dump/held_files.h"
 #include "loader/os/local_files.h"
 #include "protocol/base/clocks.h"
 #include "protocol/files/requests.h"
@@ -18,6 +19,7 @@
 #include "supervisor/files/delegation/late_writes.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/process/open_files/kept_files.h"
+#include "supervisor/process/open_files/unshared_files.h"
 #include "supervisor/process/records/process_table.h"
 
 namespace omx {
@@ -445,11 +447,31 @@ bool DelegationServer::apply(const WantHolders& want) {
         copy.reset();
         pipes_.offer(holder, want.asked);
     } else if (is_confinable(copy.get()) && setup_.node_features.has(Feature::found_files)) {
-        for (int number : scan_.unshared_descriptors(holder))
-            if (auto found = borrow({holder.pid, number}); found && is_confinable(found.get()))
-                send(Confined{want.tid, number, want.asked, fcntl(found.get(), F_GETFL)});
+        wanted_searches_[holder.pid] = want;
+        if (scan_.is_affordable()) confine_unshared_files();
     }
     return true;
+}
+
+// One search serves all guests that have asked since the last one, and their other files as far as there is room.
+void DelegationServer::confine_unshared_files() {
+    constexpr size_t kMostCopies = 256;
+    const auto wants = std::exchange(wanted_searches_, {});
+    UnsharedFiles files(scan_, hooks_.is_in_job);
+    for (const auto& [pid, want] : wants) {
+        std::vector<int> numbers;
+        for (const auto& [name, number] : descriptors_unless_locked(HomeTid(pid.value)))
+            if (name.starts_with('/')) numbers.push_back(number);
+        std::ranges::sort(numbers, {}, [wanted = want.fd](int number) { return std::pair(number < wanted, number); });
+        numbers.resize(std::min(numbers.size(), std::max<size_t>(1, kMostCopies / wants.size())));
+        for (int number : numbers)
+            if (auto copy = borrow({pid, number}); copy && is_confinable(copy.get()))
+                files.add({{pid, number}, std::move(copy)});
+    }
+    for (const auto& [holder, copy] : std::move(files).search()) {
+        const auto& want = wants.at(holder.pid);
+        send(Confined{want.tid, holder.fd, want.asked, fcntl(copy.get(), F_GETFL)});
+    }
 }
 
 }  // namespace omx

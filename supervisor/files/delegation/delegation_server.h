@@ -33,6 +33,8 @@ public:
         // As in CallGuard.
         std::function<void(HomePid, const CallHead&, const std::function<int64_t()>&)> around_call;
         std::function<bool(HomePid, int number)> allows_writes;
+        // Whether another supervisor of the job traces it.
+        std::function<bool(HomePid)> is_in_job;
     };
     DelegationServer(const DelegationServerDeps&, Hooks);
 
@@ -73,6 +75,7 @@ private:
     void grant_exported(const delegation::Want&, FileHolder, uint64_t handle);
     void recall_files_without_room();
     void confirm_writes();
+    void confine_unshared_files();
     void outlast_direct_writes() const;
     Entry* find(delegation::Id);
     bool change_file(const auto& message, uint64_t window_bytes);
@@ -92,6 +95,7 @@ private:
     Hooks hooks_;
 
     HolderScan scan_;
+    std::map<HomePid, delegation::WantHolders> wanted_searches_;
     DelegatedPipes pipes_;
     std::unordered_map<HomeTid, delegation::Want> wants_;
     // The arena of a call that is wanted, and where its deputy puts the handle of an exported file.

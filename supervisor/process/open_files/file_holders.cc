@@ -9,10 +9,8 @@
 
 #include "loader/dump/held_files.h"
 #include "loader/os/local_files.h"
-#include "loader/os/on_cpu.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_status.h"
-#include "loader/procfs/descriptor_info.h"
 #include "loader/procfs/mapped_file_id.h"
 #include "supervisor/process/parasite/slot.h"
 
@@ -23,58 +21,6 @@ std::chrono::nanoseconds used_cpu_time() {
     timespec used{};
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
     return std::chrono::seconds(used.tv_sec) + std::chrono::nanoseconds(used.tv_nsec);
-}
-
-// A descriptor that has been sent is in no table until it is received.
-bool has_descriptors_in_transit(HomePid pid, const std::multimap<std::string, int>& descriptors) {
-    return std::ranges::any_of(descriptors, [pid](const auto& each) {
-        return each.first.starts_with("socket:") && DescriptorInfo(pid, each.second).number("scm_fds") > 0;
-    });
-}
-
-bool is_shared_with(FileHolder holder, const std::string& name, HomePid pid,
-                    const std::multimap<std::string, int>& descriptors) {
-    const auto [first, end] = descriptors.equal_range(name);
-    return std::any_of(first, end, [&](const auto& each) {
-        const bool is_holder = pid == holder.pid && each.second == holder.fd;
-        return !is_holder && may_be_same_open_file(holder, {pid, each.second});
-    });
-}
-
-// A process that may have inherited the holder's descriptors, or passed them down. Those that run a command under
-// another user, such as sudo, only wait for it.
-bool is_relative(HomePid pid, HomePid holder) {
-    const TaskStatus status(pid);
-    if (pid == holder) return false;
-    // A main thread that has ended shows no tracer.
-    if (status.has_ended()) return status.number("Threads").value_or(1) > 1;
-    if (status.pid("TracerPid").value == getpid()) return true;
-    if (getpgid(pid.value) != getpgid(holder.value)) return false;
-    return status.number("Uid") == getuid() || !std::ranges::count(ancestors_of(holder), pid);
-}
-
-// The CPU of a thread that runs. We would starve beside a realtime thread.
-std::optional<size_t> cpu_to_take_from(HomePid pid) {
-    for (const auto tid : tasks_of(pid)) {
-        if (TaskStatus(tid).state() != 'R') continue;
-        const int policy = sched_getscheduler(tid.value) & ~SCHED_RESET_ON_FORK;
-        if (policy == SCHED_OTHER || policy == SCHED_BATCH || policy == SCHED_IDLE) return last_cpu(tid);
-    }
-    return std::nullopt;
-}
-
-// How often each live thread has left a CPU. Nothing if one of them may be on a CPU.
-std::optional<std::map<HomeTid, uint64_t>> switches_at_rest(HomePid pid, const OnCpu& here) {
-    std::map<HomeTid, uint64_t> switches;
-    for (const auto tid : tasks_of(pid)) {
-        const bool is_displaced = here.displaces(tid);
-        const TaskStatus status(tid);
-        if (status.state() == 'R' && !is_displaced) return std::nullopt;
-        if (status.has_ended()) continue;
-        switches[tid] = status.number("voluntary_ctxt_switches").value_or(0) +
-                        status.number("nonvoluntary_ctxt_switches").value_or(0);
-    }
-    return switches;
 }
 
 }  // namespace
@@ -142,51 +88,6 @@ std::optional<std::vector<FileHolder>> HolderScan::holders_of(int ours) {
     };
     if (!search(collect) || name != link_of_descriptor(ours)) return std::nullopt;
     return holders;
-}
-
-// Each open file is compared while its process is looked at, because that may close it after a fork.
-std::vector<int> HolderScan::unshared_descriptors(FileHolder wanted) {
-    if (!is_affordable()) return {};
-    auto unshared = descriptors_unless_locked(HomeTid(wanted.pid.value));
-    std::erase_if(unshared, [](const auto& each) { return !each.first.starts_with('/'); });
-    auto rules_out = [&](HomePid pid, const Descriptors& descriptors) {
-        std::erase_if(unshared, [&](const auto& ours) {
-            return is_shared_with({wanted.pid, ours.second}, ours.first, pid, descriptors);
-        });
-        auto is_wanted = [&](const auto& each) { return each.second == wanted.fd; };
-        return std::ranges::none_of(unshared, is_wanted) || has_descriptors_in_transit(pid, descriptors);
-    };
-    auto spoils = [&](HomePid pid, const Descriptors& descriptors) {
-        return rules_out(pid, descriptors) || (is_relative(pid, wanted.pid) && !search_at_rest(pid, rules_out));
-    };
-    if (!search(spoils)) return {};
-    // A file that has been renamed meanwhile may have been missed in other processes.
-    std::vector<int> numbers;
-    for (const auto& [name, number] : descriptors_unless_locked(HomeTid(wanted.pid.value))) {
-        const auto [first, end] = unshared.equal_range(name);
-        if (std::find(first, end, Descriptors::value_type(name, number)) != end) numbers.push_back(number);
-    }
-    return numbers;
-}
-
-// A list of descriptors is complete only if its process has not run meanwhile, because dup2 can move one out of the
-// reader's way. A thread may have a table of its own, and a non-dumpable or setuid process shows none.
-bool HolderScan::search_at_rest(HomePid pid, const Visitor& spoils) {
-    constexpr int kAttempts = 3;
-    for (int attempt = 0; attempt < kAttempts; attempt++) {
-        const auto cpu = cpu_to_take_from(pid);
-        const auto began = std::chrono::steady_clock::now();
-        const OnCpu here(cpu);
-        charge(std::chrono::steady_clock::now() - began);
-        const auto before = switches_at_rest(pid, here);
-        if (!before) continue;
-        for (const auto& [tid, switches] : *before) {
-            const auto descriptors = descriptors_unless_locked(tid);
-            if (descriptors.empty() || spoils(HomePid(tid.value), descriptors)) return false;
-        }
-        if (switches_at_rest(pid, here) == before) return true;
-    }
-    return false;
 }
 
 bool HolderScan::search(const Visitor& spoils) {

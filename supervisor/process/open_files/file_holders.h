@@ -31,20 +31,17 @@ class HolderScan {
 public:
     // Other processes' descriptors with the same name in /proc. Nothing if they are not known.
     std::optional<std::vector<FileHolder>> holders_of(int ours);
-    // The descriptors of files that the process is known to share with no other descriptor. The search is given up once
-    // the wanted one turns out to be shared.
-    std::vector<int> unshared_descriptors(FileHolder wanted);
 
-private:
     using Descriptors = std::multimap<std::string, int>;
     // It sees each process, and spoils the search by returning true.
     using Visitor = std::function<bool(HomePid, const Descriptors&)>;
-    // These return whether the search is complete.
+    // Returns whether the search is complete.
     bool search(const Visitor&);
-    bool search_at_rest(HomePid, const Visitor&);
     [[nodiscard]] bool is_affordable() const;
+    // Adds what a visitor has waited for.
     void charge(std::chrono::nanoseconds cost);
 
+private:
     std::chrono::steady_clock::time_point paid_at_;
 };
 
