@@ -64,22 +64,20 @@ void SecrecyWatch::on_call(uint32_t nr, const CallArgs& args) {
     may_have_locked_ |= locks_memory(nr, args);
 }
 
-// An exposed guest's pages are of use only to its next checkpoint, which an idle one may never afford.
-void SecrecyWatch::on_locked(uint64_t bytes, bool is_exposed) {
-    if (bytes > LockedPages::kMostBytes)
-        reason_ = "it has locked memory beyond 1 MiB";
-    else if (bytes > 0 && is_exposed)
-        reason_ = "its last checkpoint had pages that it has locked since";
+void SecrecyWatch::on_locked(uint64_t bytes) {
+    has_locked_ |= bytes > 0;
+    if (bytes > LockedPages::kMostBytes) reason_ = "it has locked memory beyond 1 MiB";
 }
 
 void SecrecyWatch::on_refusal(const Error& why) {
     if (why.code == kKeepsSecrets) reason_ = why.what;
 }
 
-const std::string& SecrecyWatch::reason(HomeTid tid) {
+// An exposed guest's pages are of use only to its next checkpoint, which an idle one may never afford.
+std::string SecrecyWatch::reason(HomeTid tid, bool is_exposed) {
     if (auto dumpable = std::exchange(may_have_changed_, false) ? check_dumpable(tid) : Status(); !dumpable)
         on_refusal(dumpable.error());
-    return reason_;
+    return reason_.empty() && has_locked_ && is_exposed ? "it has locked memory that may have been in there" : reason_;
 }
 
 }  // namespace omx

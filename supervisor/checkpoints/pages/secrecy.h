@@ -21,15 +21,15 @@ public:
     void on_refusal(const Error&);
     // Only the node learns whether a lock succeeds, so it must be asked how much is locked.
     [[nodiscard]] bool may_have_locked() const { return may_have_locked_; }
-    void on_locked(uint64_t bytes, bool is_exposed);
+    void on_locked(uint64_t bytes);
 
     // Why what is stored of the guest must be deleted, or empty.
-    const std::string& reason(HomeTid);
+    std::string reason(HomeTid, bool is_exposed);
     void reset() { *this = {}; }
-    OMX_FIELDS(may_have_changed_, may_have_locked_, reason_)
+    OMX_FIELDS(may_have_changed_, may_have_locked_, has_locked_, reason_)
 
 private:
-    bool may_have_changed_ = false, may_have_locked_ = false;
+    bool may_have_changed_ = false, may_have_locked_ = false, has_locked_ = false;
     std::string reason_;
 };
 

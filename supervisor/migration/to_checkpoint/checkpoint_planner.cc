@@ -76,7 +76,7 @@ void CheckpointPlanner::ask_node(HomePid pid, Protection& guest, double now) {
     if (!guest.schedule.take_turn_to_ask(now)) return;
     auto on_status = [this, pid](const std::optional<std::string>& status) {
         if (auto* still = protections_.find(pid); still && status)
-            still->secrecy.on_locked(field_number(*status, "VmLck").value_or(0) << 10, !still->epoch);
+            still->secrecy.on_locked(field_number(*status, "VmLck").value_or(0) << 10);
     };
     if (may_store_secrets) queries_.ask({.task = HomeTid(pid.value), .file = ProcFile::status}, false, on_status);
     queries_.ask_cpu_time(pid, [this, pid](double seconds) {
@@ -117,7 +117,7 @@ double CheckpointPlanner::tend(Process& p, Protection& guest, double now) {
 bool CheckpointPlanner::removes_secrets(Process& p, Protection& guest) {
     if (!guest.pages || !can_be_asked(p)) return false;
     auto live = std::ranges::find_if(p.threads, [](const auto& each) { return !each.second->call.has_ended(); });
-    auto why = live == p.threads.end() ? "" : guest.secrecy.reason(live->first);
+    auto why = live == p.threads.end() ? "" : guest.secrecy.reason(live->first, !guest.epoch);
     if (why.empty()) return false;
     // Its return deletes the checkpoint too, and leaves it protected until then.
     if (guest.mode == RecoverMode::always && guest.epoch && send_home(p, why)) return true;
