@@ -98,10 +98,7 @@ void ReturnTrips::send_if_due(Process& p) {
     const auto& trip = trips_.at(p.pid);
     float worked_s = cpu_seconds_at_home(p.pid) - trip.cpu_before_s;
     const bool is_urgent = may_be_added_worker(p);
-    // A worker that has used up its first attempts may well sleep until its first task.
-    const bool has_waited =
-        std::chrono::steady_clock::now() - p.since > kTripPoll * std::exp2(trip.attempts - kIdleAttempts);
-    const bool is_idle = is_urgent && (trip.attempts < kIdleAttempts || has_waited) && TaskStatus(p.pid).state() == 'S';
+    const bool is_idle = is_urgent && trip.attempts < kIdleAttempts && TaskStatus(p.pid).state() == 'S';
     if (!is_idle && worked_s < std::ldexp(is_urgent ? kOpeningS : migration_cost_s(p.pid), trip.attempts)) return;
     bool is_suited = maps_named_semaphore(p.pid) && check_limits(p.pid, setup_.node_limits);
     auto group = is_suited ? outgoing_.who_leaves_with(p.pid, is_urgent) : std::vector{p.pid};
