@@ -77,6 +77,12 @@ bool is_added_worker(const TaskRequest& request, const Rivals& rivals, const Sit
     return request.is_wide && !is_short && workers_at(0, rivals) >= home.cpus;
 }
 
+// A guess comes from the start of the first workers, whose imports make far more calls than their tasks will.
+TaskRequest as_added_worker(TaskRequest request) {
+    if (!request.is_known) request.run.calls = request.run.bytes = 0;
+    return request;
+}
+
 std::string wait_text(Bottleneck bottleneck, float bytes) {
     if (bottleneck == Bottleneck::memory)
         return fmt::format("it waits for {:.0f} MiB of memory on any machine", bytes / kMib);
@@ -207,7 +213,7 @@ TaskQueue::Decision TaskQueue::decide(const Job& job, const Waiting& task, std::
         double moved = std::max(std::min(task.since, rivals.last_start), job.last_end);
         verdict.waits = !task.heritage.has_cpu && waits_for_cpu(request, rivals, sites[kHomeSite], now - moved);
         if (!verdict.waits && is_added_worker(request, rivals, sites[kHomeSite]))
-            plan = place(job, request, sites, Home::no_place_for_worker, rivals, now);
+            plan = place(job, as_added_worker(request), sites, Home::no_place_for_worker, rivals, now);
         if (plan.target != kHomeSite) {
             verdict = {request.pid, request.serial};
             plan.assessment.gain_s = 0;
