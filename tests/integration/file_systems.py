@@ -84,6 +84,21 @@ def case_a_directory_that_changes_is_listed_once_on_each_file_system(ctx):
             guest.has_served("openat", 0)
 
 
+def case_a_listing_ends_at_the_native_offset_on_each_disk(ctx):
+    code = ("def end(path):\n fd = os.open(path, os.O_RDONLY)\n"
+            " while ctypes.CDLL(None).getdents64(fd, ctypes.create_string_buffer(4096), 4096) > 0: pass\n"
+            " offset = os.lseek(fd, 0, os.SEEK_CUR)\n os.close(fd)\n return offset")
+    native = {"os": os, "ctypes": ctypes}
+    exec(code, native)
+    for mount in disks(ctx):
+        with mount as place:
+            shell(ctx, "mkdir place/few; touch place/few/1 place/few/2")
+            guest = Guest(ctx)
+            guest.does(f"import ctypes\n{code}")
+            guest.gives(f"{{end('{place}/few') for _ in range(200)}}", {native["end"](place / "few")})
+            guest.has_served("openat", 100)
+
+
 def case_a_program_that_is_replaced_within_a_second_is_not_cached(ctx):
     make_programs(ctx)
     shell(ctx, f"mke2fs -q -t ext4 -I 128 -E root_owner={ctx.user.uid}:{ctx.user.gid} image 8M 2>&1")

@@ -160,6 +160,8 @@ CallOutcome FileCalls::list(Thread& t, const GuestCall& call, OpenFile& file) {
         return {};
     *file.offset += static_cast<int64_t>(bytes);
     if (bytes) tell_offset(t, call, file, static_cast<int64_t>(next));
+    // This is the last offset on btrfs. The call that finds the end moves it once more, so home has to make that call.
+    if (next == INT32_MAX) file.offset.reset();
     files_.note_use(*file.cached);
     return CallOutcome::done(static_cast<int64_t>(bytes));
 }
