@@ -63,7 +63,10 @@ JOBS = {
     "ffmpeg": Job("ffmpeg -nostdin -i in.mp4 -c:v libx264 -preset slow -threads 1 out-video.mp4",
                   preparation="ffmpeg -f lavfi -i testsrc2=d=12:s=640x360 -preset ultrafast in.mp4",
                   least_percent=100, is_one_process=True),
-    "pool": Job(f"{PYTHON} pool.py", lambda: {"pool.py": POOL.format(mib=100)}, least_percent=90),
+    # It survives about three kills in four, so chance alone breaks this floor in fewer than one of 1,000 runs.
+    "pool": Job(f"{PYTHON} pool.py", lambda: {"pool.py": POOL.format(mib=100)}, least_percent=30),
+    "pool-always": Job(f"{PYTHON} pool.py", lambda: {"pool.py": POOL.format(mib=100)}, options=("--recover=always",),
+                       least_percent=100),
     "small-pool": Job(f"{PYTHON} pool.py", lambda: {"pool.py": POOL.format(mib=1)}),
     "xargs": Job(f"bash -o pipefail -c 'seq 2 11 | xargs -P3 -n1 {PYTHON} task.py | sort'", lambda: {"task.py": TASK}),
     "make": Job("make -j3", lambda: {"Makefile": MAKEFILE, "unit.c": UNIT}),

@@ -17,18 +17,22 @@ uint64_t own_bytes_of(HomeTid tid) {
     return (status.number("RssAnon").value_or(0) + status.number("VmSwap").value_or(0)) << 10;
 }
 
-uint64_t sample_unchanged_bytes(GuestProcess& p, const PageDigests& digests) {
+// How much of `ranges` still has the content that `digests` describe.
+uint64_t sample_unchanged_bytes(GuestProcess& p, const PageDigests& digests, const Ranges& ranges) {
     constexpr uint64_t kPagesPerSample = 32, kMostSamples = 200;
-    uint64_t count = digests.index().size(), passed = 0, sampled = 0, same = 0;
+    uint64_t count = bytes_of(ranges) / kPage, skipped = 0, sampled = 0, same = 0;
     // An odd step does not keep hitting the same part of arrays whose rows are powers of two.
-    uint64_t step = count / std::min(count / kPagesPerSample + 1, kMostSamples) | 1;
+    const uint64_t step = (count / std::min(count / kPagesPerSample + 1, kMostSamples) | 1) * kPage;
     std::array<std::byte, kPage> page{};
     p.memory.through(HomeTid(*p.threads.rbegin()));
-    digests.index().for_each([&](uint64_t address, const PageDigest&) {
-        if (passed++ % step != 0) return;
-        sampled++;
-        if (p.memory.read(GuestAddr(address), page) == page.size() && digests.matches(address, page)) same++;
-    });
+    for (auto [start, end] : ranges) {
+        auto address = start + skipped;
+        for (; address < end; address += step) {
+            sampled++;
+            if (p.memory.read(GuestAddr(address), page) == page.size() && digests.matches(address, page)) same++;
+        }
+        skipped = address - end;
+    }
     p.memory.take_missing();
     p.memory.take_met_remote();
     return sampled ? count * kPage * same / sampled : 0;
@@ -95,11 +99,12 @@ ChangedPages::Estimate ChangedPages::estimate(GuestProcess& p) const {
     constexpr uint64_t kWorthSampling = 256 << 10;
     HomeTid tid(*p.threads.rbegin());
     uint64_t bytes = own_bytes_of(tid);
-    uint64_t to_hash =
-        bytes - std::min(bytes, is_tracked_ ? bytes_of(present(tracker_).clean(tracked_).value_or(Ranges())) : 0);
-    bool samples = digests_ && to_hash > std::max(kWorthSampling, bytes / 32);
-    uint64_t same = samples ? sample_unchanged_bytes(p, present(digests_)) : 0;
-    return {bytes, to_hash, std::min(to_hash, bytes - std::min(bytes, same))};
+    const auto clean = is_tracked_ ? present(tracker_).clean(tracked_).value_or(Ranges()) : Ranges();
+    uint64_t to_hash = bytes - std::min(bytes, bytes_of(clean));
+    uint64_t same = 0;
+    if (digests_ && to_hash > kWorthSampling)
+        same = sample_unchanged_bytes(p, *digests_, without(digests_->index().ranges(), clean));
+    return {bytes, to_hash, to_hash - std::min(to_hash, same)};
 }
 
 ChangedPages::Estimate ChangedPages::begin_pass(GuestThread& t, bool may_track) {
