@@ -61,11 +61,15 @@ public:
         for (auto& other : others_) image.files.push_back(other.key);
     }
 
-    // Otherwise home keeps an open file for the mapping. Not after finish.
-    bool is_copied(const MapsEntry& e) const {
+    // A copy lets go of the mapping's open file, and remote memory keeps it beyond munmap. Not after finish.
+    bool changes_life_of_open_file(const MapsEntry& e) const {
         auto& regions = capture_.image.regions;
         auto g = std::ranges::lower_bound(regions, e.start, {}, &Region::start);
-        return g->kind == RegionKind::shared_anonymous ? !is_shared_anonymous(e) : g->file < kOthers;
+        if (g->kind == RegionKind::shared_anonymous) return !is_shared_anonymous(e);
+        if (g->file < kOthers) return true;
+        // The C library locks no semaphore's file, and every pool has some.
+        return others_[static_cast<size_t>(g->file - kOthers)].key.device == remote_memory::kDevice &&
+               !is_shared_anonymous(e) && !e.path.starts_with("/dev/shm/sem.");
     }
 
 private:
@@ -243,7 +247,7 @@ Result<HomeCapture> capture_at_home(HomePid pid, Others& others, const FileRegis
     HomeRegions regions(capture, process, others, registrar, found, rules, ours);
     for (const auto& e : maps) OMX_TRY(regions.add(e));
     if (!capture.vdso) return fail(std::string(kNoVdso));
-    OMX_TRY(check_mapping_locks(maps, [&](const MapsEntry& e) { return regions.is_copied(e); }));
+    OMX_TRY(check_mapping_locks(maps, [&](const MapsEntry& e) { return regions.changes_life_of_open_file(e); }));
     regions.finish();
     return capture;
 }

@@ -17,13 +17,13 @@ bool holds_open_file_lock(HomeTid tid, int number) {
 }
 
 // Reading /proc/locks takes 10 ms and more, so it is left out for a process that maps only code and the system's files.
-Status check_mapping_locks(std::span<const MapsEntry> maps, const std::function<bool(const MapsEntry&)>& is_copied) {
+Status check_mapping_locks(std::span<const MapsEntry> maps, const std::function<bool(const MapsEntry&)>& matters) {
     std::set<FileId> code;
     for (const auto& mapping : maps)
         if (mapping.prot & PROT_EXEC) code.insert(mapping.id());
     std::optional<std::vector<ListedLock>> locks;
     for (const auto& mapping : maps) {
-        if (!mapping.inode || code.contains(mapping.id()) || is_system_path(mapping.path) || !is_copied(mapping))
+        if (!mapping.inode || code.contains(mapping.id()) || is_system_path(mapping.path) || !matters(mapping))
             continue;
         if (!locks) locks = locks_listed_in(read_proc_file("/proc/locks"));
         const auto file = fmt::format("{:02x}:{:02x}:{}", mapping.dev_major, mapping.dev_minor, mapping.inode);

@@ -13,7 +13,7 @@ constexpr std::string_view kMapsLockedFile = "a file that it maps has a lock, wh
 // Whether the open file behind a descriptor holds such a lock.
 bool holds_open_file_lock(HomeTid, int number);
 
-// For a process at home with these mappings. `is_copied` says which of them a node would get a copy for.
-Status check_mapping_locks(std::span<const MapsEntry>, const std::function<bool(const MapsEntry&)>& is_copied);
+// For a process at home with these mappings. `matters` says for which of them a move could change such a lock.
+Status check_mapping_locks(std::span<const MapsEntry>, const std::function<bool(const MapsEntry&)>& matters);
 
 }  // namespace omx

@@ -150,6 +150,21 @@ def is_locked(path):
     return False
 
 
+def case_a_mapping_with_a_lock_does_not_become_remote_memory(ctx):
+    data = users_file(ctx, "data", b"x")
+    guest = Mapper(ctx)
+    guest.goes_home()
+    guest.does("file = os.open('data', os.O_RDWR); libc.flock(file, 1)\n"
+               "view = mapped(file, 1, mmap.MAP_SHARED, 3); os.close(file)")
+    guest.does("go, start = os.pipe()\nif not os.fork(): os.read(go, 1); os._exit(0)")
+    said = refused(ctx, "migrate", guest.pid, guest.node)
+    ctx.expect(b"has a lock" in said and is_locked(data), f"it says {said}")
+    guest.gives("os.write(start, b'g'), os.wait()[1]", (1, 0))
+    guest.gives("libc.munmap(view, 1)", 0)
+    ctx.expect(not is_locked(data), "the lock has outlived its mapping")
+    guest.ends()
+
+
 def case_a_mapping_keeps_the_lock_of_its_file(ctx):
     data = users_file(ctx, "data", b"x")
     lock, mapping = "libc.flock(file, 1)", "mapped(file, 1, flags)"
