@@ -1,7 +1,8 @@
 """Files that were open before their process moved (docs/internals/delegations.md#files-from-before-a-move)."""
+import json
 import pathlib
 
-from context import read_line
+from context import read_line, wait_until
 from delegations import Guest, let_age, users_file
 from interface import Script
 
@@ -57,8 +58,8 @@ taken += rest() + ours.makefile("rb").readlines()
 print(len(taken), b"".join(sorted(taken)) == open("records", "rb").read())"""
 
 
-def guest_that_has_opened_at_home(ctx, statement):
-    guest = Guest(ctx)
+def guest_that_has_opened_at_home(ctx, statement, options=()):
+    guest = Guest(ctx, options=options)
     guest.script.call("migrate", guest.pid, "home")
     guest.does(statement)
     guest.script.call("migrate", guest.pid, ctx.stage.node().address)
@@ -80,6 +81,37 @@ def case_a_file_from_before_a_move_is_written_and_sought_on_the_node(ctx):
     guest.has_served("lseek", 1900)
     written = pathlib.Path(ctx.stage.work, "out").read_bytes()
     ctx.expect(written == b"head" + b"ab" * 2000 + b"cd", f"it has written {written[:40]!r}…")
+
+
+def case_a_search_does_not_find_a_file_whose_close_is_held_back(ctx):
+    let_age(users_file(ctx, "records", RECORDS), 0.05)
+    guest = guest_that_has_opened_at_home(ctx, "import fcntl; f = os.open('records', 0)", ["--recover=always"])
+    guest.does("""def flags_after_close(reads):
+    other = os.open('records', 0)
+    fcntl.flock(other, fcntl.LOCK_SH)
+    os.read(other, 8)
+    for _ in range(reads): os.read(f, 8)
+    os.close(other)
+    os.read(f, 8)
+    return ctypes.CDLL(None).fcntl(other, fcntl.F_GETFL)""")
+    guest.gives("{flags_after_close(reads) for reads in [11, *range(30)]}", {-1})
+    ctx.expect(guest.is_away(), "it has come home")
+    guest.has_served("read", 0)
+
+
+def case_a_guest_that_may_be_receiving_a_descriptor_leaves_its_offset_at_home(ctx):
+    let_age(users_file(ctx, "records", RECORDS), 0.05)
+    guest = guest_that_has_opened_at_home(ctx, "import socket, threading; f = os.open('records', 0)")
+    guest.does("ours, theirs = socket.socketpair()\n"
+               "threading.Thread(target=socket.recv_fds, args=[ours, 1, 1]).start()")
+    tasks = pathlib.Path(f"/proc/{guest.pid}/task")
+    wait_until(ctx, lambda: any((task / "syscall").read_text().startswith("47 ") for task in tasks.iterdir()),
+               "no thread of the deputy waits in recvmsg")
+    guest.gives("[os.lseek(f, 0, 1) for _ in range(1000)] == [0] * 1000", True)
+    guest.gives("theirs.send(b'x')", 1)
+    guest.has_served("lseek", 0)
+    seeks = json.loads(pathlib.Path(ctx.stage.work, "stats").read_text())["calls"]["lseek"]
+    ctx.expect(seeks["served_on_node"] < 500, f"lseek: {seeks}")
 
 
 def case_one_search_finds_all_files_from_before_a_move(ctx):

@@ -453,12 +453,25 @@ bool DelegationServer::apply(const WantHolders& want) {
     return true;
 }
 
+// Whether the deputy has the descriptors that the node knows of, and gets no other while we are busy.
+bool DelegationServer::has_settled_descriptors(HomePid pid) const {
+    auto may_get_descriptor = [](const auto& each) {
+        const auto& call = each.second->call;
+        if (!call.has_guest_call()) return false;
+        const auto nr = call.active()->call.nr;
+        return nr == SYS_recvmsg || nr == SYS_recvmmsg || nr == SYS_pidfd_getfd;
+    };
+    const auto* p = table_.process(pid);
+    return p && !hooks_.has_deferred_calls() && std::ranges::none_of(p->threads, may_get_descriptor);
+}
+
 // One search serves all guests that have asked since the last one, and their other files as far as there is room.
 void DelegationServer::confine_unshared_files() {
     constexpr size_t kMostCopies = 256;
     const auto wants = std::exchange(wanted_searches_, {});
     UnsharedFiles files(scan_, hooks_.is_in_job);
     for (const auto& [pid, want] : wants) {
+        if (!has_settled_descriptors(pid)) continue;
         std::vector<int> numbers;
         for (const auto& [name, number] : descriptors_unless_locked(HomeTid(pid.value)))
             if (name.starts_with('/')) numbers.push_back(number);

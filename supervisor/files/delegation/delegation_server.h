@@ -33,6 +33,7 @@ public:
         // As in CallGuard.
         std::function<void(HomePid, const CallHead&, const std::function<int64_t()>&)> around_call;
         std::function<bool(HomePid, int number)> allows_writes;
+        std::function<bool()> has_deferred_calls;
         // Whether another supervisor of the job traces it.
         std::function<bool(HomePid)> is_in_job;
     };
@@ -65,6 +66,7 @@ private:
         bool is_recalled = false, has_failed = false, is_exported = false;
     };
     [[nodiscard]] bool may_delegate_to(const DeputyProcess&) const;
+    [[nodiscard]] bool has_settled_descriptors(HomePid) const;
     UniqueFd borrow(FileHolder);
     void send(const delegation::FromHome&);
     Bytes due_recalls();

@@ -164,6 +164,7 @@ private:
         {.finish_one_way_calls = [this] { syscalls_.see_to_told(); },
          .around_call = std::bind_front(&CallGuard::around_delegated, &guard_),
          .allows_writes = std::bind_front(&CallGuard::allows_delegated_writes, &guard_),
+         .has_deferred_calls = std::bind_front(&CallGuard::has_deferred_calls, &guard_),
          .is_in_job = [this](HomePid pid) { return group_.supervisor_of(HomeTid(pid.value)).has_value(); }}};
     LargeMappings large_mappings_{link_, shared_};
     CopyGuard copy_guard_{{setup_, loop_, link_, kept_, table_}};

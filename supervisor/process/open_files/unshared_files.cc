@@ -81,6 +81,18 @@ std::optional<std::map<HomeTid, uint64_t>> switches_at_rest(HomePid pid, const O
     return switches;
 }
 
+// One thread for each table of descriptors. Only tables other than the first thread's may be named twice.
+std::vector<HomeTid> owners_of_tables(const std::map<HomeTid, uint64_t>& threads) {
+    std::vector<HomeTid> owners;
+    for (const auto& [tid, switches] : threads) {
+        auto has_first_table = [tid = tid, first = threads.begin()->first] {
+            return syscall(SYS_kcmp, first.value, tid.value, KCMP_FILES, 0, 0) == 0;
+        };
+        if (owners.empty() || !find_unless_locked(tid, has_first_table).value_or(false)) owners.push_back(tid);
+    }
+    return owners;
+}
+
 }  // namespace
 
 // Of two descriptors of one open file, the search finds whichever is not noted here.
@@ -108,7 +120,7 @@ std::vector<UnsharedFiles::File> UnsharedFiles::search() && {
 // A process that may have inherited a holder's descriptors, or passed them down. Those that run a command under
 // another user, such as sudo, only wait for it.
 bool UnsharedFiles::is_relative(HomePid pid) const {
-    if (holders_.contains(pid)) return false;  // It is a guest, whose calls wait for us.
+    if (holders_.contains(pid)) return false;  // Its calls wait for us, and none under way gets a descriptor.
     const TaskStatus status(pid);
     // A main thread that has ended shows no tracer.
     if (status.has_ended()) return status.number("Threads").value_or(1) > 1;
@@ -146,7 +158,7 @@ bool UnsharedFiles::rule_out_at_rest(HomePid pid) {
         const auto before = switches_at_rest(pid, here);
         if (!before) continue;
         bool can_receive = false;
-        for (const auto& [tid, switches] : *before) {
+        for (const auto tid : owners_of_tables(*before)) {
             const auto descriptors = descriptors_unless_locked(tid);
             if (descriptors.empty() || !rule_out(HomePid(tid.value), descriptors)) return false;
             can_receive |= descriptors_in_transit(HomePid(tid.value), descriptors).has_value();
@@ -160,11 +172,11 @@ bool UnsharedFiles::rule_out_at_rest(HomePid pid) {
 
 // A relative that was listed later may have sent it the descriptor in between.
 bool UnsharedFiles::has_received_nothing(HomePid pid, const Switches& listed) {
-    auto has_empty_queues = [](const auto& each) {
-        return descriptors_in_transit(HomePid(each.first.value), descriptors_unless_locked(each.first)).value_or(0) ==
-               0;
+    auto has_empty_queues = [](HomeTid tid) {
+        return descriptors_in_transit(HomePid(tid.value), descriptors_unless_locked(tid)).value_or(0) == 0;
     };
-    return std::ranges::all_of(listed, has_empty_queues) && switches_at_rest(pid, OnCpu(std::nullopt)) == listed;
+    return std::ranges::all_of(owners_of_tables(listed), has_empty_queues) &&
+           switches_at_rest(pid, OnCpu(std::nullopt)) == listed;
 }
 
 }  // namespace omx
