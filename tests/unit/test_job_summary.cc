@@ -50,3 +50,13 @@ TEST_CASE("the bottleneck is what tasks have waited for, or else what has kept m
     summary.add_wait(Bottleneck::memory, 4);
     CHECK(summary.lines(10).back().starts_with("bottleneck: memory"));
 }
+
+TEST_CASE("a job that has left its nodes mostly idle is not told to add machines") {
+    JobSummary summary(0, false);
+    summary.add({.cpu_s = 8, .bottleneck = Bottleneck::cpus});
+    CHECK(summary.lines(10).back().starts_with("bottleneck: the cluster's CPUs"));
+    summary.add({.node = "lab1", .cpu_s = 2, .node_cpus = 1});
+    CHECK_FALSE(summary.lines(10).back().starts_with("bottleneck"));
+    summary.add({.node = "lab1", .cpu_s = 7, .node_cpus = 1});
+    CHECK(summary.lines(10).back().starts_with("bottleneck: the cluster's CPUs"));
+}

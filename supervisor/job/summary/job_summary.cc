@@ -105,6 +105,9 @@ Bottleneck JobSummary::bottleneck(double elapsed_s) const {
         if (most == amounts->end() || most->second < kTellingShare * elapsed_s) continue;
         // Either other nodes were idle, or a CPU was free only for a moment between two tasks.
         if (most->first == Bottleneck::processes && are_nodes_full) return Bottleneck::unknown;
+        // A stay has one reason for all its time, although the nodes may have been full only for a part of it.
+        const bool has_spare_nodes = amounts == &cpu_s_by_bottleneck_ && cpus > 0 && !are_nodes_full;
+        if (most->first == Bottleneck::cpus && has_spare_nodes) return Bottleneck::unknown;
         if (most->first != Bottleneck::unknown) return most->first;
     }
     if (calls_s_ > std::max(cpu_s / 2, kTellingShare * elapsed_s)) return Bottleneck::calls;
