@@ -18,7 +18,7 @@ with multiprocessing.Pool(3) as pool:
 MAKEFILE = "all: $(foreach n,1 2 3 4 5 6 7 8,out-$n.o)\nout-%.o: unit.c\n\t@gcc -O2 -DN=$* -c $< -o $@\n"
 UNIT = "".join(f"int f{n}(int* a, int n) {{ int s = N; while (n--) s += a[n] * {n} % (s | 1); return s; }}\n"
                for n in range(200))
-MCLAPPLY = """task <- function(n) { s <- 0; for (i in 1:1e6) s <- s + i %% n; s }
+MCLAPPLY = """task <- function(n) { s <- 0; for (i in 1:3e6) s <- s + i %% n; s }
 print(unlist(parallel::mclapply(2:13, task, mc.cores = 3)))
 """
 SNAKEFILE = f"""rule all:

@@ -130,7 +130,9 @@ class Trials:
             self._await_guest(site, run, 0 if self.job.is_one_process else BALANCER_PATIENCE_S)
             # On two CPUs, a job of several processes ends in half its time on one.
             one_cpu_s = self.native_s * self.native_cpus
-            run.ends_within(chance.uniform(0, 0.8 if self.job.is_one_process else 0.35) * one_cpu_s)
+            # A lone process is killed before its last output, which exposes it until it has ended.
+            latest_s = max(0.8 * one_cpu_s - run.age_s(), 0) if self.job.is_one_process else 0.35 * one_cpu_s
+            run.ends_within(chance.uniform(0, latest_s))
             self._await_guest(site, run, BALANCER_PATIENCE_S / 2)
             # Otherwise the worker could still tell home of its guests' ends.
             site.nodes[NODE].freeze()
