@@ -1,11 +1,17 @@
 // Writes a hash chain to stdout and to the file "chain". Each link has a random number and the next byte of stdin, so a
 // second run from a checkpoint differs from the first, and any line that is doubled, missing or mixed up shows.
+// The arguments are the number of links, and for how many milliseconds it computes first to earn checkpoints.
 #include "guest.h"
 
 static uint64_t hash;
 static volatile sig_atomic_t signals;
 
 static void count_signal(int number) { signals += number == SIGUSR1; }
+
+static void compute(long ms) {
+    while (clock() < ms * (CLOCKS_PER_SEC / 1000))
+        for (volatile int turn = 0; turn < 1000000; turn++) continue;
+}
 
 static void* add_link(void* line) {
     uint64_t chance = 0;
@@ -18,6 +24,8 @@ static void* add_link(void* line) {
 
 int main(int count, char** words) {
     long links = count > 1 ? strtol(words[1], NULL, 10) : 0;
+    long computing_ms = count > 2 ? strtol(words[2], NULL, 10) : 0;
+    compute(computing_ms);
     int file = open("chain", O_WRONLY | O_CREAT | O_EXCL, 0644), spare = open("input", O_RDONLY);
     if (file < 0 || signal(SIGUSR1, count_signal) == SIG_ERR) return 4;
     for (long link = 0; link < links; link++) {

@@ -12,6 +12,8 @@ from harness.killer import RECOVERY_LINE
 from harness.member import Member
 
 LINKS, AT_ONCE = 6, 6
+# Under auto, a process that only sleeps gets no checkpoint.
+COMPUTING_MS = {"auto": 400, "always": 0}
 
 
 def valid_links(text):
@@ -40,7 +42,7 @@ class Chains:
         (directory / "input").write_bytes(bytes(range(1, LINKS + 1)))
         cutter = FrameCutter(self.node_address, nth)
         words = self.words("run", "--insecure", "--grace=0", f"--recover={mode}", "--on", cutter.address, self.program,
-                           LINKS)
+                           LINKS, COMPUTING_MS[mode])
         # No preexec_fn, which is not safe beside threads.
         with open(directory / "input", "rb") as given:
             job = self.ctx.stage.start(words, cwd=directory, stdin=given, stdout=subprocess.PIPE,
