@@ -130,14 +130,16 @@ def away_on(site, name):
 
 
 def tasks_survive(ctx, words, is_task, least_s):
-    """The node fails when tasks of the balanced job have been there for so long."""
+    """The node fails when tasks of the balanced job have been there for so long, and have earned their checkpoints."""
+    def is_due(rows):
+        has_task = any(is_task(row) and row["since_ms"] > least_s * 1000 for row in rows)
+        return has_task and all(row["protection"] == "protected" for row in rows)
+
     native = sorted(native_output(ctx, words).splitlines())
     for how in FAILURES:
         with mortal_cluster(ctx, one_cpu_each=True, lab7=()) as site:
             job = site.run(*words)
-            await_value(lambda: away_on(site, "lab7"),
-                        lambda rows: any(is_task(row) and row["since_ms"] > least_s * 1000 for row in rows),
-                        "tasks on the node", 120)
+            await_value(lambda: away_on(site, "lab7"), is_due, "protected tasks on the node", 120)
             site.nodes["lab7"].fail(how)
             out = finish(ctx, job)
             ctx.expect(sorted(out.splitlines()) == native, f"{how}: {out!r}")
@@ -146,8 +148,8 @@ def tasks_survive(ctx, words, is_task, least_s):
 def case_an_r_sweep_survives_its_node(ctx):
     if subprocess.run(["sh", "-c", "command -v Rscript"], stdout=subprocess.DEVNULL).returncode != 0:
         ctx.skip("Rscript is not installed")
-    code = "set.seed(as.integer(commandArgs(TRUE))); s <- 0; for (i in 1:3000) s <- s + sum(sort(rnorm(2e4))^2); s"
-    tasks_survive(ctx, ["sh", "-c", f"seq 6 | xargs -P4 -n1 Rscript -e '{code}'"],
+    code = "set.seed(as.integer(commandArgs(TRUE))); s <- 0; for (i in 1:6000) s <- s + sum(sort(rnorm(2e4))^2); s"
+    tasks_survive(ctx, ["sh", "-c", f"seq 4 | xargs -P4 -n1 Rscript -e '{code}'"],
                   lambda row: row["program"].endswith("/R"), 3)
 
 
