@@ -1,29 +1,25 @@
 project('omxsup', 'cpp', 'c',
   version: '0.4.0', license: 'GPL-2.0-or-later', meson_version: '>=1.0',
-  default_options: ['c_std=gnu11', 'warning_level=3', 'optimization=2', 'debug=false', 'b_ndebug=false', 'b_staticpic=false',
-    'strip=true'])
+  default_options: ['warning_level=3', 'optimization=2', 'debug=false', 'b_ndebug=false', 'b_staticpic=false', 'strip=true'])
 
 if host_machine.cpu_family() != 'x86_64' or host_machine.system() != 'linux'
   error('omxsup runs on x86-64 Linux only: it forwards that kernel interface and no other')
 endif
 
-# Debian 12's meson has no word for C++23, its g++ does.
+# Debian 12's Meson has no names for these two standards.
+add_project_arguments('-std=gnu23', language: 'c')
 add_project_arguments('-std=c++23', '-Wshadow', '-Wno-missing-field-initializers', language: 'cpp')
 # Line tables are enough for backtraces and addr2line. -Ddebug=true adds variables and types, and compiles more slowly.
 if not get_option('debug')
   add_project_arguments('-g1', language: ['c', 'cpp'])
-endif
-# At -O3 g++ 12 warns of overflows in fmt's and its own headers that can't be.
-if get_option('optimization') == '3'
-  add_project_arguments('-Wno-stringop-overflow', '-Wno-restrict', language: 'cpp')
 endif
 # Below -O2, g++ cannot follow xxHash's demands to inline. Without them a digest takes a quarter longer.
 if get_option('optimization') in ['g', '1']
   add_project_arguments('-DXXH_NO_INLINE_HINTS=1', language: 'cpp')
 endif
 cxx = meson.get_compiler('cpp')
-if cxx.get_id() == 'gcc' and cxx.version().version_compare('<12')
-  error('omxsup needs g++ 12 or newer: ./dev build gets one in a private Debian root')
+if cxx.get_id() == 'gcc' and cxx.version().version_compare('<16')
+  error('omxsup needs GCC 16 or newer: ./dev build gets one in a private Debian root')
 endif
 # Without this, an object's dependencies omit its precompiled headers, and ccache's depend mode returns outdated objects.
 add_project_arguments(cxx.get_supported_arguments('-fpch-deps'), language: 'cpp')

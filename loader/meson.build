@@ -2,7 +2,7 @@ c_warnings = ['-Wall', '-Wextra'] + (get_option('werror') ? ['-Werror'] : [])
 
 # The pieces that run without a C library, inside guests. Each is made by one command of its own, apart from the
 # project's options: sanitizers, coverage or another optimisation would break them.
-freestanding = meson.get_compiler('c').cmd_array() + c_warnings + ['-std=c11', '-O2',
+freestanding = meson.get_compiler('c').cmd_array() + c_warnings + ['-std=c23', '-O2',
   '-ffreestanding', '-fno-stack-protector', '-mgeneral-regs-only', '-fcf-protection=none', '-nostdlib', '-s', '-Wl,--build-id=none',
   '-Wl,-z,noexecstack', '-Wl,-z,norelro']
 freestanding_headers = files('stub/plan.h', 'stub/calls.h', 'stub/clock_page.h')
@@ -26,10 +26,9 @@ island = custom_target('island.bin', input: ['island/island.c', 'island/descript
     '-Wl,-T,' + meson.current_source_dir() / 'island/island.ld', '-o', '@OUTPUT@', '@INPUT@'])
 
 vdso_script = files('vdso/vdso.ld')
-vdso = custom_target('vdso.so', input: ['vdso/vdso.c', 'vdso/note.S', 'vdso/wait.S'], output: 'vdso.so',
-  depend_files: [freestanding_headers, vdso_script, 'vdso/wait_frame.h', 'vdso/rest_mark.h'],
-  command: freestanding + ['-fPIC', '-shared', '-fvisibility=hidden', '-fasynchronous-unwind-tables',
-    '-Wl,-soname,linux-vdso.so.1', '-Wl,-Bsymbolic', '-Wl,--hash-style=both', '-Wl,--eh-frame-hdr',
+vdso = custom_target('vdso.so', input: ['vdso/clocks.S', 'vdso/note.S', 'vdso/wait.S'], output: 'vdso.so',
+  depend_files: [vdso_script, 'vdso/clock_offsets.h', 'vdso/wait_frame.h', 'vdso/rest_mark.h'],
+  command: freestanding + ['-shared', '-Wl,-soname,linux-vdso.so.1', '-Wl,-Bsymbolic', '-Wl,--hash-style=both', '-Wl,--eh-frame-hdr',
     '-Wl,-z,max-page-size=4096', '-Wl,-z,noseparate-code', '-Wl,-T,' + meson.current_source_dir() / 'vdso/vdso.ld',
     '-o', '@OUTPUT@', '@INPUT@'])
 
@@ -37,14 +36,14 @@ vdso = custom_target('vdso.so', input: ['vdso/vdso.c', 'vdso/note.S', 'vdso/wait
 wide = custom_target('wide.so', output: 'wide.so',
   input: ['wide/affinity.c', 'wide/counts.c', 'wide/loaded_code.c', 'wide/python.c', 'wide/settings.c'],
   depend_files: files('wide/library.h', 'wide/wide.h', 'wide/adapt_dask.py', 'wide/adapt_psutil.py', 'stub/calls.h'),
-  command: meson.get_compiler('c').cmd_array() + c_warnings + ['-std=c11', '-O2',
+  command: meson.get_compiler('c').cmd_array() + c_warnings + ['-std=c23', '-O2',
     '-fPIC', '-shared', '-s', '-fvisibility=hidden', '-fno-stack-protector', '-Wl,-z,noseparate-code',
     '-nostdlib', '-Wl,-z,initfirst,-z,now', '-I' + meson.project_source_root(), '-o', '@OUTPUT@', '@INPUT@'])
 
 # It is not linked with the C library, so that its symbols ask for no version of that.
 ucx = custom_target('ucx_over_tcp.so', input: 'mpi/ucx_over_tcp.c', output: 'ucx_over_tcp.so',
   depend_files: files('mpi/ucx_over_tcp.h'),
-  command: meson.get_compiler('c').cmd_array() + c_warnings + ['-std=c11', '-O2', '-U_FORTIFY_SOURCE', '-nostdlib',
+  command: meson.get_compiler('c').cmd_array() + c_warnings + ['-std=c23', '-O2', '-U_FORTIFY_SOURCE', '-nostdlib',
     '-fPIC', '-shared', '-s', '-fvisibility=hidden', '-fno-stack-protector', '-Wl,-z,noseparate-code',
     '-I' + meson.project_source_root(), '-o', '@OUTPUT@', '@INPUT@'])
 

@@ -44,7 +44,7 @@ struct omx_vdso_piece {
     uint64_t bytes;
 };
 
-/* How our vDSO finds the node's: see vdso/vdso.c. In the plan the pointers are offsets into the node's vDSO (0: none);
+/* How our vDSO finds the node's: see vdso/clocks.S. In the plan the pointers are offsets into the node's vDSO (0: none);
  * the runner adds where that came to lie. */
 struct omx_clock {
     uint64_t clock_gettime, gettimeofday, time, clock_getres, getcpu;

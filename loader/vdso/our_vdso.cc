@@ -2,12 +2,26 @@
 #include "loader/blobs.h"
 #include "loader/image/image_check.h"
 #include "loader/restore/restore.h"
+#include "loader/stub/clock_page.h"
+#include "loader/stub/plan.h"
+#include "loader/vdso/clock_offsets.h"
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 namespace omx {
 namespace {
+
+static_assert(offsetof(omx_clock, clock_gettime) == OMX_NODE_GETTIME && offsetof(omx_clock, page) == OMX_NODE_PAGE);
+static_assert(offsetof(omx_clock, gettimeofday) == OMX_NODE_GETTIMEOFDAY && sizeof(omx_clock) == OMX_NODE_BYTES);
+static_assert(offsetof(omx_clock, clock_getres) == OMX_NODE_GETRES && offsetof(omx_clock, getcpu) == OMX_NODE_GETCPU);
+static_assert(offsetof(omx_clock_page, clock[OMX_REALTIME].ahead) == OMX_ENTRY_AHEAD);
+static_assert(offsetof(omx_clock_page, clock[OMX_REALTIME].least) == OMX_ENTRY_LEAST);
+static_assert(sizeof(omx_clock_page::clock[0]) == 1 << OMX_ENTRY_SHIFT);
+static_assert(OMX_REALTIME_COARSE << OMX_ENTRY_SHIFT == OMX_COARSE_ENTRY);
+static_assert(OMX_TAI == OMX_ENTRY_OF_TAI && OMX_RAW == OMX_ENTRY_OF_TAI + 1);
+static_assert(offsetof(omx_clock_page, cpus) == OMX_PAGE_CPUS);
+static_assert(offsetof(omx_clock_page, memory_nodes) == OMX_PAGE_MEMORY_NODES);
 
 bool is_ours(int memory, uint64_t at) {
     View plain = our_vdso();

@@ -1,4 +1,5 @@
-/* One read-execute segment from file offset 0, as the kernel's vDSO has it: the file is the memory. */
+/* One read-execute segment from file offset 0, as the kernel's vDSO has it: the file is the memory.
+ * The two fixed addresses are the same in all releases (clocks.S). */
 SECTIONS {
     . = SIZEOF_HEADERS;
     .hash           : { *(.hash) }             :text
@@ -8,13 +9,13 @@ SECTIONS {
     .gnu.version    : { *(.gnu.version) }
     .gnu.version_d  : { *(.gnu.version_d) }
     .dynamic        : { *(.dynamic) }          :text :dynamic
-    .note           : { *(.note.*) }           :text :note
-    .omx_clock      : { *(.omx_clock) }        :text
+    .note           : { *(.note.version) }     :text :note
+    .omx_clock 0x580 : { *(.omx_clock) }        :text
     .eh_frame_hdr   : { *(.eh_frame_hdr) }     :text :eh_frame_hdr
     .eh_frame       : { KEEP(*(.eh_frame)) }   :text
-    .rodata         : { *(.rodata*) }
-    .text           : { *(.text*) }            :text
-    /DISCARD/       : { *(.comment) *(.data*) *(.bss*) *(.got*) *(.rela*) *(.gnu.property) }
+    .text 0x7f0     : { *(.text*) }            :text
+    .got.plt        : { *(.got.plt) }          /* Nothing uses it, but the linker refuses to discard it. */
+    /DISCARD/       : { *(.comment) *(.data*) *(.bss*) *(.got) *(.rela*) *(.note.*) }
 }
 PHDRS {
     text         PT_LOAD FILEHDR PHDRS FLAGS(5);

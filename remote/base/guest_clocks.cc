@@ -147,7 +147,7 @@ int64_t GuestClocks::max_lead() const {
     return gap_.uncertainty() + std::clamp<int64_t>(ahead_ - gap_.ahead(), 0, settled_uncertainty_);
 }
 
-// Guests that read meanwhile begin anew (vdso.c). A clock that is found to be fast stands still until it is right, so
+// Guests that read meanwhile begin anew (clocks.S). A clock that is found to be fast stands still until it is right, so
 // that none is ever seen going back.
 void GuestClocks::tell() {
     int64_t since = gap_.ahead() - ahead_;

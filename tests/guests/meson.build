@@ -4,9 +4,11 @@ needs_outsiders = ['asks_about_its_cpu', 'executes_when_it_is_traced', 'in_a_con
 guest_sources = run_command('sh', '-c', 'cd "$0" && ls -1 *.c', meson.current_source_dir(), check: true).stdout().split()
 # They do wrong things on purpose, of which the compiler would warn.
 wrong_on_purpose = ['-Wno-unused-result', '-Wno-stringop-truncation', '-Wno-format-truncation', '-Wno-stringop-overread',
-  '-Wno-stringop-overflow', '-Wno-cast-function-type', '-Wno-infinite-recursion', '-Wno-return-type', '-Wno-array-bounds']
+  '-Wno-stringop-overflow', '-Wno-cast-function-type', '-Wno-infinite-recursion', '-Wno-return-type', '-Wno-array-bounds',
+  '-Wno-unused-but-set-variable']
 libm = meson.get_compiler('c').find_library('m')
-openmp = dependency('openmp')
+# Debian 12's Meson rejects a version of OpenMP that it does not know, such as that of GCC 16.
+openmp = declare_dependency(compile_args: '-fopenmp', link_args: '-fopenmp')
 guests = {}
 foreach source : guest_sources
   name = source.split('.')[0]

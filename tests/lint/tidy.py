@@ -9,7 +9,7 @@ import tempfile
 
 # Following calls into the standard library doubles the analyzer's time, and finds nothing in our code.
 ANALYZER = ["-Xclang", "-analyzer-config", "-Xclang", "c++-stdlib-inlining=false,max-nodes=20000"]
-FLAGS = {"c": ["-xc", "-std=gnu11", "-I.", "-Isupervisor/library"],
+FLAGS = {"c": ["-xc", "-std=gnu23", "-I.", "-Isupervisor/library"],
          "c++": ["-xc++", "-std=c++23", "-I.", "-Wno-pragma-once-outside-header"]}
 PASSED = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or "~/.cache").expanduser() / "omxsup-lint"
 

@@ -4,7 +4,7 @@
 # An entry is DEBIAN_PACKAGE:NAME:VERSION, where NAME is a program or a module of pkg-config. docs/guide/install.md
 # repeats them.
 least_versions=(
-    g++:c++:12 meson:meson:1.0 libssl-dev:libssl:3.0 libfuse3-dev:fuse3:3.14 liburing-dev:liburing:2.3
+    g++:c++:16 meson:meson:1.0 libssl-dev:libssl:3.0 libfuse3-dev:fuse3:3.14 liburing-dev:liburing:2.3
     libseccomp-dev:libseccomp:2.5 libfmt-dev:fmt:9 libcli11-dev:CLI11:2.1 libtomlplusplus-dev:tomlplusplus:3.3
     libxxhash-dev:libxxhash:0.8 libjansson-dev:jansson:2.14 liblz4-dev:liblz4:1.9
 )

@@ -40,7 +40,7 @@ class Choice(InCheckout):
                   'if [ "$1" = --version ]; then echo 1.10.0; else /bin/mkdir -p build; echo meson "$@"; fi')
         self.mock("bin/ninja", "echo built here")
         self.mock("bin/newuidmap", "")
-        self.mock("bin/old", "echo 9")
+        self.mock("bin/old", "echo 15")
         self.mock("tests/tooling/debian-root", 'if [ "$1" = path ]; then echo /; else echo "root: $1 $2 ${*:4}"; fi')
 
     def dev(self, *words: str, status: int = 0, **variables: str) -> str:
@@ -54,7 +54,7 @@ class Choice(InCheckout):
 
     def test_an_old_compiler_leads_to_the_root_until_it_is_replaced(self) -> None:
         said = self.dev("test", "unit tests", CXX="old").splitlines()
-        self.assertIn("has g++ 9, and omxsup needs 12", said[0])
+        self.assertIn("has g++ 15, and omxsup needs 16", said[0])
         self.assertEqual(said[-1], "root: run bookworm test unit tests")
         self.assertEqual(os.readlink(self.directory / "build"), "build-bookworm")
         self.assertIn("built here", self.dev("build"))
@@ -123,11 +123,18 @@ class Roots(InCheckout):
         cp --parents $programs $(ldd $programs | grep -o '/[^ ]* ' | sort -u) "$4"
         install -d -o 42 -m 700 "$4/private" "$4/private/directory"
     """
+    MICROMAMBA = """set -e
+        until [ "$1" = --prefix ]; do shift; done
+        mkdir -p "$2/bin"
+        printf '#!/bin/sh\\necho new compiler "$@"\\n' >"$2/bin/x86_64-conda-linux-gnu-c++"
+        chmod +x "$2"/bin/*
+    """
     HELPER = "tests/tooling/debian-root"
 
     def setUp(self) -> None:
         super().setUp()
         self.mock("bin/debootstrap", self.DEBOOTSTRAP)
+        self.mock("bin/micromamba", self.MICROMAMBA)
         self.mock("bin/sync", "")
         self.environment = {"PATH": f"{self.directory}/bin:/usr/bin:/bin", "HOME": str(self.directory), "CXX": "old",
                             "OMXSUP_MIRROR": "file:///mirror", "OMXSUP_TEST_SEED": "7"}
@@ -152,6 +159,7 @@ class Roots(InCheckout):
         self.assertEqual((self.directory / "result").read_text(), "/private 7\n")
         self.assertEqual((self.directory / "result").stat().st_uid, uid)
         self.assertEqual(self.helper("administer", "id", "-u"), "0")
+        self.assertEqual(self.helper("run", "c++", "a.cc"), "new compiler --sysroot=/ a.cc")
         self.assertNotIn(str(self.directory), pathlib.Path("/proc/self/mounts").read_text())
         self.helper("remove")
         self.assertEqual(list(self.directory.rglob("private")), [])
@@ -184,6 +192,14 @@ class Roots(InCheckout):
         self.mock("bin/debootstrap", 'mkdir "$4"; echo the reason; false')
         self.assertRegex(self.helper("make", status=1), "(?s)the reason.*OMXSUP_MIRROR")
         self.assertIn("does not exist", self.helper("run", "id", status=1))
+
+    def test_a_root_without_its_compiler_gets_it_at_the_next_attempt(self) -> None:
+        self.mock("bin/micromamba", "echo the reason; false")
+        self.assertRegex(self.helper("make", status=1), "(?s)the reason.*could not install GCC 16")
+        self.mock("bin/micromamba", self.MICROMAMBA)
+        self.helper("make")
+        self.assertEqual(self.helper("run", "c++"), "new compiler --sysroot=/")
+        self.assertEqual(len((self.directory / "calls").read_text().splitlines()), 1)
 
     def test_a_root_in_use_is_not_removed(self) -> None:
         self.helper("make")

@@ -149,9 +149,7 @@ inline Travelled travel(long nr, const CallArgs& args) {
 }
 
 template <class... A> int64_t forwarded(long nr, A... args) {
-    CallArgs all{};
-    size_t i = 0;
-    ((all[i++] = word(args)), ...);
+    const CallArgs all{word(args)...};
     return travel(nr, all).result;
 }
 

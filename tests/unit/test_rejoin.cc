@@ -161,7 +161,7 @@ TEST_CASE("rejoin: who only listens says now and then what it has received") {
         REQUIRE(ends.b.receive());
     }
     ends.finish();
-    ends.b.link->flush(1000);
+    REQUIRE(ends.b.link->flush(1000));
     REQUIRE(ends.a.receive());
     CHECK(ends.b.link->counters().frames_out == kFrames / 4096);
     CHECK(ends.a.link->kept_bytes() < 4096 * (sizeof(FrameHeader) + 10));

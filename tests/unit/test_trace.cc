@@ -12,9 +12,7 @@ using namespace omx;
 using namespace omx::test;
 
 template <class... A> static std::string traced(long nr, A... args) {
-    CallArgs all{};
-    size_t i = 0;
-    ((all[i++] = word(args)), ...);
+    const CallArgs all{word(args)...};
     OwnMemory memory;
     Bytes body;
     Writer out(body);
