@@ -56,6 +56,10 @@ template <class T>
 concept Record = ListsFields<T> || (std::is_aggregate_v<T> && !std::ranges::range<T> &&
                                     !OneOf<T, struct stat, siginfo_t, user_regs_struct, Retired>);
 
+// Whether a pair or an expected is trivially copyable depends on the compiler, and the encoding must not.
+template <class T>
+concept Plain = std::is_trivially_copyable_v<T> && !kIsA<T, std::pair> && !kIsA<T, std::expected>;
+
 template <class Dialect>
 class Encoder {
 public:
@@ -85,7 +89,7 @@ private:
         } else if constexpr (kIsA<T, std::variant>) {
             out_.put(static_cast<uint8_t>(value.index()));
             std::visit(*this, value);
-        } else if constexpr (std::is_trivially_copyable_v<T> && (kIsLocal || !Record<T>)) {
+        } else if constexpr (Plain<T> && (kIsLocal || !Record<T>)) {
             out_.put(value);
         } else if constexpr (Record<T>) {
             visit_fields(const_cast<T&>(value), *this);  // NOLINT(*-const-cast): only a decoder writes to the fields.
@@ -151,7 +155,7 @@ private:
             require(kIsLocal || value.size() <= kBoundOf<T>);
         } else if constexpr (kIsA<T, std::variant>) {
             get_alternative(value, in_.get<uint8_t>());
-        } else if constexpr (std::is_trivially_copyable_v<T> && (kIsLocal || !Record<T>)) {
+        } else if constexpr (Plain<T> && (kIsLocal || !Record<T>)) {
             get_plain(value);
         } else if constexpr (Record<T>) {
             visit_fields(value, *this);

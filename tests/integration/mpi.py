@@ -98,7 +98,8 @@ def case_ranks_of_open_mpi_with_a_window_in_a_library_stay_at_home_and_say_so(ct
         # The window is made in a library.
         compile_ranks(ctx, "openmpi", "-DWITH_WINDOW", "-Dmain=run", "-shared", "-fPIC")
         (mpi.work / "ranks").rename(mpi.work / "libranks.so")
-        main = "int run(), MPI_Wtick(); int main(int c, char** v) { return c > 9 ? MPI_Wtick() : run(c, v); }"
+        main = ("int run(int, char**), MPI_Wtick();"
+                "int main(int c, char** v) { return c > 9 ? MPI_Wtick() : run(c, v); }")
         subprocess.run(["mpicc.openmpi", "-xc", "-", "-oranks", "-L.", "-lranks", "-lmpi", "-Wl,-rpath,$ORIGIN"],
                        input=main, text=True, cwd=mpi.work, check=True)
         lines = mpi.notice_for("-np 3 ./ranks")

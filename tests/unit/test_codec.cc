@@ -39,6 +39,13 @@ TEST_CASE("codec: a struct is encoded as its members without padding, or as its 
     CHECK(to_hex(ReorderedRecord{1, 2, 3}) == "0201");
 }
 
+TEST_CASE("codec: the entries of a map have no padding in either dialect") {
+    using Map = std::map<uint8_t, uint32_t>;
+    const Map sent{{1, 2}};
+    CHECK(to_hex(sent) == "010000000102000000");
+    CHECK(from_bytes<Map, codec::Local>(to_bytes<codec::Local>(sent)) == sent);
+}
+
 TEST_CASE("codec: an unsound record, a bad flag, a long text and a wrong length are refused") {
     CHECK(from_hex<NestedRecord>("01000000010200000001020000006162"));
     CHECK_FALSE(from_hex<NestedRecord>("01000000640200000001020000006162"));
