@@ -11,6 +11,7 @@ from harness.mortal_nodes import mortal_cluster
 from unharmed import built
 
 IGNORED_SIGNALS = r"""
+#define _GNU_SOURCE
 #include <fcntl.h>
 #include <linux/aio_abi.h>
 #include <linux/io_uring.h>
@@ -19,6 +20,7 @@ IGNORED_SIGNALS = r"""
 #include <stdlib.h>
 #include <errno.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 static void say(const char *what, long result) { printf("%s: %ld\n", what, result < 0 ? -errno : result); }
@@ -43,6 +45,8 @@ int main(void) {
     wait4(child, 0, 0, 0);
 }"""
 IGNORED_TRAP = r"""
+#define _GNU_SOURCE
+#include <fcntl.h>
 #include <signal.h>
 #include <sys/time.h>
 #include <time.h>

@@ -160,7 +160,11 @@ def started(ctx, words):
 
 
 def built(ctx, source, *options):
-    return compiled(ctx, source, "-w", *options) or ctx.skip(f"gcc can't build a program with {options}")
+    program = compiled(ctx, source, "-w", *options)
+    if not program and not compiled(ctx, "int main(void) { return 0; }", *options):
+        ctx.skip(f"gcc can't build a program with {options}")
+    assert program, "the test's own program does not compile"
+    return program
 
 
 def case_attach_refuses_a_process_without_a_vdso(ctx):
