@@ -53,7 +53,7 @@ __attribute__((constructor)) static void leave_environment(void) {
 // This shows the settings from UCX's files as well as those from the environment.
 static bool has_default_transports(const void* caller, const void* config) {
     enum { kPrintValues = 1 };
-    char* text = NULL;
+    char* text = nullptr;
     size_t bytes = 0;
     FILE* stream = open_memstream(&text, &bytes);
     if (!stream) return false;

@@ -1,5 +1,6 @@
 // Lookups in a container's mounts that never wait for a file server. Only the thread that traces may use this.
 #pragma once
+#include <cstdint>
 #include <set>
 #include <string>
 

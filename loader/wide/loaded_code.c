@@ -14,7 +14,7 @@ struct tables {
 };
 
 static struct tables tables_in(const ElfW(Dyn) * entry, uintptr_t base) {
-    struct tables tables = {0};
+    struct tables tables = {};
     for (; entry && entry->d_tag != DT_NULL; entry++) {
         // glibc relocates these addresses, and musl does not.
         const void* address = (const void*)(entry->d_un.d_ptr + (entry->d_un.d_ptr < base ? base : 0));
@@ -50,7 +50,7 @@ static int note_file(struct dl_phdr_info* file, size_t size, void* data) {
     (void)size;
     const uintptr_t base = file->dlpi_addr;
     struct range range = {UINTPTR_MAX, 0};
-    struct tables tables = {0};
+    struct tables tables = {};
     for (const ElfW(Phdr)* part = file->dlpi_phdr; part < file->dlpi_phdr + file->dlpi_phnum; part++) {
         const uintptr_t start = base + part->p_vaddr;
         if (part->p_type == PT_DYNAMIC) tables = tables_in((const ElfW(Dyn)*)start, base);

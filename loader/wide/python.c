@@ -41,7 +41,7 @@ extern const char adapt_dask[] __attribute__((visibility("hidden")));
 extern const char adapt_psutil[] __attribute__((visibility("hidden")));
 
 static bool is_text(void* string, const char* wanted) {
-    const char* text = string ? text_of(string) : NULL;
+    const char* text = string ? text_of(string) : nullptr;
     return text && strcmp(text, wanted) == 0;
 }
 
@@ -119,9 +119,9 @@ static bool may_use_interpreter(void* caller) {
 // Dask divides home's memory by the count for its blocks of CSV, on which results depend, and sizes Arrow's threads.
 // joblib divides the count among its workers' threads.
 bool python_needs_real_count(void* caller) {
-    return may_use_interpreter(caller) &&
-           (is_asked_by("dask.dataframe.io.csv", NULL) || is_asked_by("dask.dataframe.dask_expr.io.parquet", NULL) ||
-            is_asked_by("joblib._parallel_backends", "_prepare_worker_env"));
+    return may_use_interpreter(caller) && (is_asked_by("dask.dataframe.io.csv", nullptr) ||
+                                           is_asked_by("dask.dataframe.dask_expr.io.parquet", nullptr) ||
+                                           is_asked_by("joblib._parallel_backends", "_prepare_worker_env"));
 }
 
 void adapt_python_packages(void* caller) {
@@ -130,6 +130,6 @@ void adapt_python_packages(void* caller) {
     if (settings.audience == OMX_WIDE_NO_CODE || !may_use_interpreter(caller)) return;
     int saved_errno = errno;
     for (size_t i = 0; i < sizeof adapters / sizeof *adapters; i++)
-        if (!adapters[i].has_run && is_asked_by(adapters[i].module, NULL)) run(&adapters[i]);
+        if (!adapters[i].has_run && is_asked_by(adapters[i].module, nullptr)) run(&adapters[i]);
     errno = saved_errno;
 }

@@ -13,7 +13,7 @@ struct wide_settings settings;
 
 const char* after_prefix(const char* text, const char* prefix) {
     while (*prefix)
-        if (*text++ != *prefix++) return NULL;
+        if (*text++ != *prefix++) return nullptr;
     return text;
 }
 
@@ -26,9 +26,9 @@ static unsigned take_number(const char** text) {
 
 // Returns the value of our variable, or NULL.
 static const char* remove_our_entries(char** each) {
-    const char* value = NULL;
+    const char* value = nullptr;
     while (each[0] && each[1] && !(value = after_prefix(each[1], OMX_WIDE_VARIABLE "="))) each++;
-    if (!value) return NULL;
+    if (!value) return nullptr;
     while ((each[0] = each[2])) each++;
     // Go's runtime expects the auxiliary vector right behind the environment, so the gap becomes an entry of that.
     each[1] = (char*)AT_IGNORE;

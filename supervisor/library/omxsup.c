@@ -18,7 +18,7 @@ static int order(const char* verb, pid_t pid, const char* argument) {
 static const char* next_field(char** line) { return *line ? strsep(line, "\t") : ""; }
 
 // Whole numbers, since the program's locale may have another decimal point.
-static uint64_t next_number(char** line) { return strtoull(next_field(line), NULL, 10); }
+static uint64_t next_number(char** line) { return strtoull(next_field(line), nullptr, 10); }
 
 static void read_node(char* line, struct omxsup_node* node) {
     memset(node, 0, sizeof *node);

@@ -36,7 +36,7 @@ int omxsup_fail(int error, const char* message) {
 
 // Up to its end, and closes it. NULL if there was nothing. A handler's signal must not cut an answer short.
 static char* read_all(int fd) {
-    char *text = NULL, piece[4096];
+    char *text = nullptr, piece[4096];
     size_t size = 0;
     for (ssize_t got; fd >= 0 && (got = TEMP_FAILURE_RETRY(read(fd, piece, sizeof piece))) > 0;) {
         char* longer = size < kMaxAnswerBytes ? realloc(text, size + (size_t)got + 1) : NULL;
@@ -53,8 +53,8 @@ static long status_field(long pid, const char* label) {
     char path[64];
     snprintf(path, sizeof path, "/proc/%ld/status", pid);
     char* status = read_all(open(path, O_RDONLY | O_CLOEXEC));
-    const char* field = status ? strstr(status, label) : NULL;
-    long number = field ? strtol(field + strlen(label), NULL, 10) : 0;
+    const char* field = status ? strstr(status, label) : nullptr;
+    long number = field ? strtol(field + strlen(label), nullptr, 10) : 0;
     free(status);
     return number;
 }
@@ -66,7 +66,7 @@ static char* ask_at(const char* name, size_t length, long supervisor, const stru
     socklen_t size = sizeof peer;
     size_t bytes = offsetof(struct frame, text) + frame->length;
     int fd = length < sizeof to.sun_path ? socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0) : -1;
-    if (fd < 0) return NULL;
+    if (fd < 0) return nullptr;
     memcpy(to.sun_path + 1, name, length);
     if (connect(fd, (struct sockaddr*)&to, offsetof(struct sockaddr_un, sun_path) + 1 + length) == 0 &&
         getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0 && peer.pid == supervisor &&
@@ -74,7 +74,7 @@ static char* ask_at(const char* name, size_t length, long supervisor, const stru
         TEMP_FAILURE_RETRY(send(fd, frame, bytes, MSG_NOSIGNAL)) == (ssize_t)bytes)
         return read_all(fd);
     close(fd);
-    return NULL;
+    return nullptr;
 }
 
 struct socket_name {
@@ -91,12 +91,12 @@ static int next_name(struct socket_name* name) {
     name->text = end + 2;
     name->length = strcspn(name->text, "\n");
     name->supervisor = strtol(end + strlen(kPrefix), &end, 10);
-    name->resident = *end == '/' ? strtol(end + 1, NULL, 10) : 0;
+    name->resident = *end == '/' ? strtol(end + 1, nullptr, 10) : 0;
     return 1;
 }
 
 static char* ask_supervisor(const char* sockets, long supervisor, const struct frame* frame) {
-    char* answer = NULL;
+    char* answer = nullptr;
     for (struct socket_name name = {.text = sockets}; !answer && next_name(&name);)
         if (name.supervisor == supervisor && !name.resident) answer = ask_at(name.text, name.length, supervisor, frame);
     return answer;
@@ -116,7 +116,7 @@ static char* ask_own_supervisor(const char* sockets, const struct frame* frame) 
 // A process that is in no job waits for that only once.
 static char* ask_patiently(const struct frame* frame) {
     static atomic_int tries = kTries;
-    char* answer = NULL;
+    char* answer = nullptr;
     for (int attempt = 0; attempt < tries && !answer; attempt++) {
         if (attempt > 0) usleep(kFirstPauseUs << attempt);
         char* sockets = read_all(open("/proc/net/unix", O_RDONLY | O_CLOEXEC));
@@ -131,7 +131,7 @@ char* omxsup_request(const char* verb, int pid, const char* argument) {
     struct frame frame = {.type = kLibraryFrame};
     frame.length = (uint32_t)snprintf(frame.text, sizeof frame.text, "%s %d %s", verb, pid, argument);
     if (frame.length >= sizeof frame.text) return omxsup_fail(EINVAL, "the name of the place is too long"), NULL;
-    char *answer = ask_patiently(&frame), *text = NULL;
+    char *answer = ask_patiently(&frame), *text = nullptr;
     if (!answer)
         return omxsup_fail(
                    ENOTCONN,
@@ -142,5 +142,5 @@ char* omxsup_request(const char* verb, int pid, const char* argument) {
     if (!error) return memmove(answer, text, strlen(text) + 1);
     omxsup_fail(error, text);
     free(answer);
-    return NULL;
+    return nullptr;
 }

@@ -42,7 +42,7 @@ static void measure_pipe(const char* name, size_t size, int count) {
     target = ends[1], bytes = size;
     measure(name, write_some, count);
     close(target);
-    wait(NULL);
+    wait(nullptr);
 }
 
 static void* rest(void* unused) {
@@ -52,7 +52,7 @@ static void* rest(void* unused) {
 
 int main(int count, char** words) {
     pthread_t other;
-    if (count != 3 || (strcmp(words[1], "1") != 0 && pthread_create(&other, NULL, rest, NULL) != 0)) return 2;
+    if (count != 3 || (strcmp(words[1], "1") != 0 && pthread_create(&other, nullptr, rest, nullptr) != 0)) return 2;
     measure("stat", look_up, 100000);
     measure("open, read and close", read_small_file, 50000);
     target = open(words[2], O_RDONLY), bytes = 100;

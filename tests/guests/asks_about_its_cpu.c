@@ -16,8 +16,8 @@ static unsigned greatest, real_cpus;
 
 static void* look(void* unused) {
     unsigned by_vdso = 0, by_call = 0, real = 0;
-    for (time_t end = time(NULL) + 3; time(NULL) < end && __builtin_popcount(real_cpus) < 2;) {
-        getcpu(&by_vdso, NULL);
+    for (time_t end = time(nullptr) + 3; time(nullptr) < end && __builtin_popcount(real_cpus) < 2;) {
+        getcpu(&by_vdso, nullptr);
         syscall(SYS_getcpu, &by_call, NULL, NULL);
         __rdtscp(&real);
         __atomic_or_fetch(&greatest, by_vdso | by_call | (unsigned)sched_getcpu(), __ATOMIC_RELAXED);
@@ -29,9 +29,9 @@ static void* look(void* unused) {
 static void tell_numbers(void) {
     pthread_t threads[3];
     greatest = real_cpus = 0;
-    for (int i = 0; i < 3; i++) pthread_create(&threads[i], NULL, look, NULL);
+    for (int i = 0; i < 3; i++) pthread_create(&threads[i], nullptr, look, nullptr);
     look(NULL);
-    for (int i = 0; i < 3; i++) pthread_join(threads[i], NULL);
+    for (int i = 0; i < 3; i++) pthread_join(threads[i], nullptr);
     SAY("sees %u, ran on %s\n", greatest, __builtin_popcount(real_cpus) > 1 ? "several" : "one");
 }
 
@@ -44,13 +44,13 @@ static void tell_avx2(int stands_in) {
     sigemptyset(&faults);
     sigaddset(&faults, SIGSEGV);
     signal(SIGSEGV, on_fault);
-    sigprocmask(SIG_BLOCK, &faults, NULL);
+    sigprocmask(SIG_BLOCK, &faults, nullptr);
     if (stands_in)  // NOLINT(bugprone-branch-clone): the instructions differ.
         __asm__ volatile(".byte 0xf4, 0xa2" : "+a"(a), "=b"(b), "+c"(c), "=d"(d));
     else
         __asm__ volatile("cpuid" : "+a"(a), "=b"(b), "+c"(c), "=d"(d));
     sigprocmask(SIG_UNBLOCK, &faults, &mask);
-    sigaction(SIGSEGV, NULL, &action);
+    sigaction(SIGSEGV, nullptr, &action);
     SAY("avx2 %u, blocked %d, handled %d\n", b >> 5 & 1, sigismember(&mask, SIGSEGV), action.sa_handler == on_fault);
 }
 

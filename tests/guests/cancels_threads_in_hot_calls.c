@@ -34,7 +34,7 @@ int main(void) {
         pthread_t thread;
         void* result = NULL;
         int how = round % 3;
-        pthread_create(&thread, NULL, work, &how);
+        pthread_create(&thread, nullptr, work, &how);
         sem_wait(&is_hot);
         usleep(round * 50);  // Each round meets the thread at another place.
         pthread_cancel(thread);

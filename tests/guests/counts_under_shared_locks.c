@@ -28,7 +28,7 @@ static void meet(int meeting) {
 static int work(int blocks, long count) {
     sigset_t faults;
     sigemptyset(&faults), sigaddset(&faults, SIGSEGV), sigaddset(&faults, SIGBUS);
-    sigprocmask(blocks ? SIG_BLOCK : SIG_UNBLOCK, &faults, NULL);
+    sigprocmask(blocks ? SIG_BLOCK : SIG_UNBLOCK, &faults, nullptr);
     for (int meeting = 1; meeting <= MEETINGS; meeting++) {
         for (long i = 0; i < count / MEETINGS; i++) {
             if (sem_wait(&shared->lock)) return 3;
@@ -38,7 +38,7 @@ static int work(int blocks, long count) {
         }
         meet(meeting);
     }
-    sigprocmask(SIG_BLOCK, NULL, &faults);
+    sigprocmask(SIG_BLOCK, nullptr, &faults);
     return sigismember(&faults, SIGBUS) == blocks && signal(SIGBUS, SIG_DFL) == on_fault ? 0 : 4;
 }
 
@@ -61,12 +61,12 @@ int main(int argc, char** argv) {
         if (workers[i] != 0) continue;
         char go;
         if (argc > 1 && read(0, &go, 1) != 1) return 5;
-        return work(i % 2, argc > 1 ? strtol(argv[1], NULL, 10) : 1000);
+        return work(i % 2, argc > 1 ? strtol(argv[1], nullptr, 10) : 1000);
     }
     for (int status = 0; wait(&status) > 0;) {
         guest_say_status("worker", status);
         for (int i = 0; status && i < WORKERS; i++)
-            if (waitpid(workers[i], NULL, WNOHANG) == 0) kill(workers[i], SIGKILL);
+            if (waitpid(workers[i], nullptr, WNOHANG) == 0) kill(workers[i], SIGKILL);
     }
     SAY("%ld\n", shared->sum);
 }

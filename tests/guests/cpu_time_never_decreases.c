@@ -90,8 +90,8 @@ static void* execute_again(void* unused) {
 
 static long come_home(void) {
     int id = guest_segment_only_for_home();
-    long address = (long)shmat(id, NULL, 0);
-    shmctl(id, IPC_RMID, NULL);
+    long address = (long)shmat(id, nullptr, 0);
+    shmctl(id, IPC_RMID, nullptr);
     return address;
 }
 
@@ -107,7 +107,7 @@ static void step(char which) {
     pthread_t other;
     if (which == 's') setenv("LD_PRELOAD", "./libtsan.so", 1);
     if (which == 'x' || which == 's') execute_again(NULL);
-    if (which == 't') pthread_create(&other, NULL, execute_again, NULL), pthread_join(other, NULL);
+    if (which == 't') pthread_create(&other, nullptr, execute_again, nullptr), pthread_join(other, nullptr);
     if (which == 'h') come_home();
     if (which == 'm') map_shared_file();
     read_all();
@@ -126,8 +126,8 @@ int main(int count, char** arguments) {
     in_steps = count > 1 && strcmp(words[1], "in steps") == 0;
     began = clock_us(CLOCK_MONOTONIC);
     if (count == WAYS + 3) {
-        for (int way = 0; way < WAYS; way++) last[way] = strtol(words[2 + way], NULL, 10);
-        began = strtol(words[2 + WAYS], NULL, 10);
+        for (int way = 0; way < WAYS; way++) last[way] = strtol(words[2 + way], nullptr, 10);
+        began = strtol(words[2 + WAYS], nullptr, 10);
         read_all();
         unsetenv("LD_PRELOAD");
     }
@@ -135,9 +135,9 @@ int main(int count, char** arguments) {
     sem_init(&step_ends, 0, 0);
     long seen_by_new_thread = 0;
     if (fork() == 0) compute(40000), _exit(0);
-    wait(NULL);
+    wait(nullptr);
     pthread_t other;
-    pthread_create(&other, NULL, in_steps ? compute_in_steps : compute_until_stopped, NULL);
+    pthread_create(&other, nullptr, in_steps ? compute_in_steps : compute_until_stopped, nullptr);
     compute(60000);
     if (count > 1) {
         for (char byte; SAY("computed\n"), read(0, &byte, 1) == 1;) step(byte);
@@ -147,10 +147,10 @@ int main(int count, char** arguments) {
     }
     stop = 1;
     sem_post(&step_begins);
-    pthread_join(other, NULL);
+    pthread_join(other, nullptr);
     read_all();
-    pthread_create(&other, NULL, read_in_new_thread, &seen_by_new_thread);
-    pthread_join(other, NULL);
+    pthread_create(&other, nullptr, read_in_new_thread, &seen_by_new_thread);
+    pthread_join(other, nullptr);
     say_what_has_decreased();
     IS(seen_by_new_thread >= last[1]);
     long elapsed = clock_us(CLOCK_MONOTONIC) - began;

@@ -14,7 +14,7 @@ int main(void) {
     for (int child = 0; child < kChildren; child++) {
         if (fork() == 0) {
             pthread_t thread;
-            pthread_create(&thread, NULL, keep_changing, NULL);
+            pthread_create(&thread, nullptr, keep_changing, nullptr);
             while (changes < 10) usleep(200);
             _exit(0);
         }

@@ -15,7 +15,7 @@ static void unwinds(int signal) {
 
 static int is_blocked(int signal) {
     sigset_t now;
-    sigprocmask(SIG_BLOCK, NULL, &now);
+    sigprocmask(SIG_BLOCK, nullptr, &now);
     return sigismember(&now, signal);
 }
 
@@ -25,7 +25,7 @@ int main(void) {
     sigemptyset(&traps), sigaddset(&traps, SIGSEGV), sigaddset(&traps, SIGTRAP);
     signal(SIGSEGV, on_fault), signal(SIGTRAP, on_fault), signal(SIGPIPE, unwinds);
     unwinds(1);  // This loads the unwinder.
-    sigprocmask(SIG_BLOCK, &traps, NULL);
+    sigprocmask(SIG_BLOCK, &traps, nullptr);
 
     int log = open("log", O_WRONLY | O_CREAT | O_TRUNC, 0600), refused = 0;
     for (int i = 0; i < 400; i++) {
@@ -42,7 +42,7 @@ int main(void) {
     IS(depth >= 5);
 
     IS(is_blocked(SIGSEGV) && is_blocked(SIGTRAP));
-    sigprocmask(SIG_UNBLOCK, &traps, NULL);
+    sigprocmask(SIG_UNBLOCK, &traps, nullptr);
     raise(SIGSEGV), raise(SIGTRAP);
     SAY("%d handled\n", faults);
     return 0;

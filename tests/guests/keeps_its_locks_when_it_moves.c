@@ -51,12 +51,12 @@ static void hold_and_come_home(struct shared* shared, int semaphore) {
     lock_new(&shared->plain, PTHREAD_PRIO_NONE);
     lock_new(&shared->inheriting, PTHREAD_PRIO_INHERIT);
     TRY(semop(semaphore, &(struct sembuf){0, 1, SEM_UNDO}, 1));
-    pthread_create(&thread, NULL, holds_a_lock, shared);
+    pthread_create(&thread, nullptr, holds_a_lock, shared);
     read(from_thread[0], &byte, 1);
     guest_sleep_ms(30);  // time for the harness to move it
     int segment = guest_segment_only_for_home();
-    shmdt(shmat(segment, NULL, 0));
-    shmctl(segment, IPC_RMID, NULL);
+    shmdt(shmat(segment, nullptr, 0));
+    shmctl(segment, IPC_RMID, nullptr);
     guest_sleep_ms(30);
     IS(shared->exit_word == 1 && shared->thread_exit_word == 1);
     TRY(semctl(semaphore, 0, GETVAL));

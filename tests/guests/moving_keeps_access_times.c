@@ -30,8 +30,8 @@ int main(void) {
     IS(is_still_old("big"));
 
     int segment = guest_segment_only_for_home();
-    void* attached = shmat(segment, NULL, 0);  // This brings a guest home.
-    shmctl(segment, IPC_RMID, NULL);
+    void* attached = shmat(segment, nullptr, 0);  // This brings a guest home.
+    shmctl(segment, IPC_RMID, nullptr);
     TRY(shmdt(attached));
     for (int i = 0; i < 10; i++) guest_sleep_ms(10);  // In the moving modes it leaves again meanwhile.
     SAY("%c %c\n", *small, *big);

@@ -12,14 +12,14 @@ static void* work(void* line) {
 
 static int run_thread(char* line) {
     pthread_t thread;
-    return pthread_create(&thread, NULL, work, line) || pthread_join(thread, NULL);
+    return pthread_create(&thread, nullptr, work, line) || pthread_join(thread, nullptr);
 }
 
 int main(int argc, char** argv) {
     (void)argv;
     signal(SIGUSR1, on_signal);
     int failures = 0;
-    for (int i = 0; i < 100; i++) failures += run_thread(NULL);
+    for (int i = 0; i < 100; i++) failures += run_thread(nullptr);
     failures += run_thread("ready");
     while (argc > 1 && !has_moved) {
     }

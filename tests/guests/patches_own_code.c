@@ -17,7 +17,7 @@ int main(int count, char** words) {
         mmap(NULL, kPages * sizeof *pages, PROT_READ | PROT_EXEC, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     int memory = open("/proc/self/mem", O_RDWR);
     if (pages == MAP_FAILED || memory < 0) return 1;
-    pthread_create(&(pthread_t){0}, NULL, run_event_loop, NULL);
+    pthread_create(&(pthread_t){0}, nullptr, run_event_loop, nullptr);
     SAY("ready\n");
     long round = 0;
     do {

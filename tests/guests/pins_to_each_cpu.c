@@ -24,7 +24,7 @@ int main(int count, char** words) {
         pthread_attr_init(&attributes);
         pthread_attr_setaffinity_np(&attributes, sizeof one, &one);
         if (pthread_create(&thread, &attributes, check_pinned, "attributes") != 0) return 1;
-        pthread_join(thread, NULL);
+        pthread_join(thread, nullptr);
 #endif
         if (pthread_setaffinity_np(pthread_self(), sizeof one, &one) != 0) return 2;
         check_pinned("pthread_setaffinity_np");

@@ -63,7 +63,7 @@ int main(void) {
         wrong += bytes <= 0 || memcmp(got, pattern + at % 251, bytes) != 0;
     }
     SAY("%ld bytes, %d wrong reads\n", at, wrong);
-    sigaction(SIGALRM, &(struct sigaction){.sa_handler = on_signal}, NULL);
+    sigaction(SIGALRM, &(struct sigaction){.sa_handler = on_signal}, nullptr);
     ualarm(20000, 20000);
     TRY(read(ends[0], got, 1));
     signal(SIGALRM, SIG_IGN);

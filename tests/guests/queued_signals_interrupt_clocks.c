@@ -18,7 +18,7 @@ static void send_bursts(pid_t parent, int turns) {
 }
 
 int main(void) {
-    sigaction(SIGRTMIN, &(struct sigaction){.sa_sigaction = handler, .sa_flags = SA_SIGINFO | SA_RESTART}, NULL);
+    sigaction(SIGRTMIN, &(struct sigaction){.sa_sigaction = handler, .sa_flags = SA_SIGINFO | SA_RESTART}, nullptr);
     int turns[2];
     TRY(pipe(turns));
     pid_t parent = getpid(), child = fork();

@@ -13,7 +13,7 @@ static void count(int number) { handled += number == SIGTRAP; }
 static void* wait_often(void* ends) {
     sigset_t all;
     sigfillset(&all);
-    pthread_sigmask(SIG_BLOCK, &all, NULL);
+    pthread_sigmask(SIG_BLOCK, &all, nullptr);
     while (waits++ < kWaits) poll(&(struct pollfd){.fd = *(int*)ends, .events = POLLIN}, 1, 1);
     return NULL;
 }
@@ -22,9 +22,9 @@ static int raise_beside_a_thread(int* ends) {
     pthread_t thread;
     int raised = 0;
     waits = 0;
-    pthread_create(&thread, NULL, wait_often, ends);
+    pthread_create(&thread, nullptr, wait_often, ends);
     while (waits <= kWaits) raised += raise(SIGTRAP) == 0;
-    pthread_join(thread, NULL);
+    pthread_join(thread, nullptr);
     return raised;
 }
 

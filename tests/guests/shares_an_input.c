@@ -19,10 +19,10 @@ static int start_readers(char* program, char* awaited) {
 
 int main(int count, char** words) {
     if (count < 4) return start_readers(words[0], count > 1 ? words[1] : ".");
-    long at_ms = strtol(words[2], NULL, 10);
+    long at_ms = strtol(words[2], nullptr, 10);
     struct timespec at = {at_ms / 1000, at_ms % 1000 * 1000000};
     char record = 0;
-    if (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, NULL) != 0 || read(0, &record, 1) != 1) return 5;
+    if (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, nullptr) != 0 || read(0, &record, 1) != 1) return 5;
     // Only a process that computes earns a checkpoint.
     while (access(words[1], F_OK) != 0)
         for (volatile int step = 0; step < 5000000; step++) continue;

@@ -25,9 +25,9 @@ int main(void) {
     guest_sleep_ms(30);  // Home guards only files that are older than a clock tick.
     copy(100);
     pthread_t thread;
-    pthread_create(&thread, NULL, copy_some, NULL);
+    pthread_create(&thread, nullptr, copy_some, nullptr);
     copy(200);
-    pthread_join(thread, NULL);
+    pthread_join(thread, nullptr);
     pid_t child = fork();
     if (child == 0) copy(100), _exit(0);
     guest_wait_for("the child that read alone", child);

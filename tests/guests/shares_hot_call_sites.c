@@ -33,7 +33,7 @@ static void* reads(void* unused) {
 }
 
 static void* sleeps(void* unused) {
-    if (call(SYS_nanosleep, (long)&(struct timespec){0, 20000000}, NULL, 0) != 0) failures++;
+    if (call(SYS_nanosleep, (long)&(struct timespec){0, 20000000}, nullptr, 0) != 0) failures++;
     return unused;
 }
 
@@ -45,13 +45,13 @@ int main(void) {
     log_file = creat("log", 0600);
     pipe(ends);
     sem_init(&handled, 0, 0);
-    sigaction(SIGUSR1, &(struct sigaction){.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_RESTART}, NULL);
+    sigaction(SIGUSR1, &(struct sigaction){.sa_sigaction = on_signal, .sa_flags = SA_SIGINFO | SA_RESTART}, nullptr);
     for (shape = call_shapes; shape < call_shapes + CALL_SHAPES; shape++) {
         pthread_t threads[3];
-        for (int i = 0; i < 3; i++) pthread_create(&threads[i], NULL, i < 2 ? reads : sleeps, NULL);
+        for (int i = 0; i < 3; i++) pthread_create(&threads[i], nullptr, i < 2 ? reads : sleeps, nullptr);
         for (int i = 0; i < 3; i++) interrupt_read(threads[i % 2]);
         write(ends[1], "yy", 2);
-        for (int i = 0; i < 3; i++) pthread_join(threads[i], NULL);
+        for (int i = 0; i < 3; i++) pthread_join(threads[i], nullptr);
         TRY(lseek(log_file, 0, SEEK_CUR));
     }
     IS(failures == 0 && !has_seen_island);

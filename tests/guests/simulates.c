@@ -13,9 +13,9 @@ static uint64_t step(uint64_t* cells, long count, uint64_t sum) {
 }
 
 int main(int count, char** words) {
-    FILE* log = strcmp(words[1], "-") == 0 ? stdout : strcmp(words[1], "none") == 0 ? NULL : fopen(words[1], "w");
-    long cell_count = strtol(words[2], NULL, 10) * 128, pause_ms = strtol(words[3], NULL, 10), done = 0;
-    long steps = count > 4 ? strtol(words[4], NULL, 10) : -1;
+    FILE* log = strcmp(words[1], "-") == 0 ? stdout : strcmp(words[1], "none") == 0 ? nullptr : fopen(words[1], "w");
+    long cell_count = strtol(words[2], nullptr, 10) * 128, pause_ms = strtol(words[3], nullptr, 10), done = 0;
+    long steps = count > 4 ? strtol(words[4], nullptr, 10) : -1;
     uint64_t *cells = calloc((size_t)cell_count, sizeof *cells), sum = 0;
     while (steps < 0 ? access("stop", F_OK) != 0 : done < steps) {
         sum = step(cells, cell_count, sum);

@@ -11,7 +11,7 @@ static long polls = 60;
 static int by_poll(void) { return poll(&(struct pollfd){.fd = ends[0], .events = POLLIN}, 1, 0); }
 
 static int by_ppoll(void) {
-    return ppoll(&(struct pollfd){.fd = ends[0], .events = POLLIN}, 1, &(struct timespec){0}, NULL);
+    return ppoll(&(struct pollfd){.fd = ends[0], .events = POLLIN}, 1, &(struct timespec){0}, nullptr);
 }
 
 static int by_epoll(void) { return epoll_wait(events, &(struct epoll_event){0}, 1, 0); }
@@ -34,10 +34,10 @@ static void spin(int (*look)(void)) {
 
     pthread_t writer;
     may_write = has_written = 0;
-    pthread_create(&writer, NULL, write_when_told, NULL);
+    pthread_create(&writer, nullptr, write_when_told, nullptr);
     for (int i = 0; !has_written; i++) look(), may_write = i > 30;
     after = look();
-    pthread_join(writer, NULL);
+    pthread_join(writer, nullptr);
     SAY("%d after a thread's write; read %zd\n", after, read(ends[0], &byte, 1));
 
     pid_t child = fork();
@@ -48,7 +48,7 @@ static void spin(int (*look)(void)) {
 }
 
 int main(int count, char** words) {
-    if (count > 1) polls = strtol(words[1], NULL, 10);
+    if (count > 1) polls = strtol(words[1], nullptr, 10);
     TRY(pipe(ends));
     events = epoll_create1(0);
     TRY(epoll_ctl(events, EPOLL_CTL_ADD, ends[0], &(struct epoll_event){.events = EPOLLIN}));

@@ -19,7 +19,7 @@ static void* wait_often(void* unused) {
 int main(void) {
     pthread_t threads[kThreads];
     TRY(socketpair(AF_UNIX, SOCK_STREAM, 0, sockets));
-    for (int i = 0; i < kThreads; i++) pthread_create(&threads[i], NULL, wait_often, NULL);
-    for (int i = 0; i < kThreads; i++) pthread_join(threads[i], NULL);
+    for (int i = 0; i < kThreads; i++) pthread_create(&threads[i], nullptr, wait_often, nullptr);
+    for (int i = 0; i < kThreads; i++) pthread_join(threads[i], nullptr);
     TRY(raise(SIGTRAP));
 }

@@ -53,13 +53,13 @@ int main(void) {
     }
     close(ends[0]);
     source = open("numbers", O_RDONLY), copy = open("copy", O_WRONLY | O_CREAT | O_TRUNC, 0600);
-    sigaction(SIGUSR1, &(struct sigaction){.sa_handler = on_signal, .sa_flags = SA_RESTART}, NULL);
+    sigaction(SIGUSR1, &(struct sigaction){.sa_handler = on_signal, .sa_flags = SA_RESTART}, nullptr);
     pthread_t others[threads], disturber;
-    pthread_create(&disturber, NULL, disturbs, NULL);
-    for (int i = 0; i < threads; i++) pthread_create(&others[i], NULL, copies, NULL);
-    for (int i = 0; i < threads; i++) pthread_join(others[i], NULL);
+    pthread_create(&disturber, nullptr, disturbs, nullptr);
+    for (int i = 0; i < threads; i++) pthread_create(&others[i], nullptr, copies, nullptr);
+    for (int i = 0; i < threads; i++) pthread_join(others[i], nullptr);
     __atomic_store_n(&stops, 1, __ATOMIC_RELAXED);
-    pthread_join(disturber, NULL);
+    pthread_join(disturber, nullptr);
     close(ends[1]);
     guest_wait_for("the pipe's reader", reader);
     IS(wrong == 0);

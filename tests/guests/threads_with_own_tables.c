@@ -26,8 +26,8 @@ static void* read_own_file(void* directory) {
 static void run_two_threads(void) {
     static char names[][2] = {"a", "b"};
     pthread_t threads[2];
-    pthread_barrier_init(&meeting, NULL, 2);
-    for (int i = 0; i < 2; i++) pthread_create(&threads[i], NULL, read_own_file, names[i]);
+    pthread_barrier_init(&meeting, nullptr, 2);
+    for (int i = 0; i < 2; i++) pthread_create(&threads[i], nullptr, read_own_file, names[i]);
     for (int i = 0; i < 2; i++) {
         void* wrong = NULL;
         pthread_join(threads[i], &wrong);

@@ -33,11 +33,11 @@ static void interrupt(int* fd, int other) {
             hear(ftruncate(*fd, some_offset()));
             break;
         case 2:
-            hear(sendfile(other, *fd, NULL, 1000));
+            hear(sendfile(other, *fd, nullptr, 1000));
             break;
         case 3:
             if (fork() == 0) _exit(read(*fd, got, 100) + write(other, data, 100) < 0);
-            wait(NULL);
+            wait(nullptr);
             break;
         case 4:
             hear(fchmod(*fd, 0600 | roll(64)));

@@ -52,7 +52,7 @@ static void do_sh(void) { guest_say_status("sh", system(argument)); }
 static void do_exit(void) { exit(atoi(argument)); }
 static void do_chdir(void) { TRY(chdir(argument)); }
 static void do_exec(void) { TRY(execlp(argument, argument, NULL)); }
-static void do_fexec(void) { TRY(fexecve(open(argument, O_RDONLY | O_CLOEXEC), (char*[]){"it", NULL}, environ)); }
+static void do_fexec(void) { TRY(fexecve(open(argument, O_RDONLY | O_CLOEXEC), (char*[]){"it", nullptr}, environ)); }
 static void do_dlopen(void) { IS(dlopen(argument, RTLD_NOW) != NULL); }
 static void do_wait(void) { guest_wait_for("the child", atoi(argument)); }
 
@@ -117,7 +117,7 @@ static void do_change(void) {
     TRY(ftruncate(writer, 70));
     TRY(fchmod(writer, 0600));
     TRY(fcntl(writer, F_SETFL, 0));
-    TRY(copy_file_range(reader, &(off_t){0}, writer, NULL, 100, 0));
+    TRY(copy_file_range(reader, &(off_t){0}, writer, nullptr, 100, 0));
 }
 
 static void do_lock(void) {
@@ -179,7 +179,7 @@ static void do_pass_arguments(void) {
     TRY(stat("/", (struct stat*)untouched()));
     TRY(write(ends[1], untouched(), 100));
     TRY(read(ends[0], untouched(), 100));
-    TRY(nanosleep((struct timespec*)(untouched() + kZeroes), NULL));
+    TRY(nanosleep((struct timespec*)(untouched() + kZeroes), nullptr));
     TRY(syscall(SYS_rt_sigprocmask, SIG_BLOCK, untouched() + kZeroes, NULL, 8));
     TRY(syscall(SYS_rt_sigaction, SIGUSR2, untouched() + kZeroes, untouched(), 8));
     TRY(syscall(SYS_clock_gettime, CLOCK_PROCESS_CPUTIME_ID, untouched()));
@@ -191,7 +191,8 @@ static void do_pass_arguments(void) {
 static void do_spawn(void) {
     pid_t child = 0;
     char *path = untouched() + kProgramPath, *word = untouched(), *variable = untouched() + kVariable;
-    int error = posix_spawn(&child, path, NULL, NULL, (char*[]){"echo", word, NULL}, (char*[]){variable, NULL});
+    int error =
+        posix_spawn(&child, path, nullptr, nullptr, (char*[]){"echo", word, nullptr}, (char*[]){variable, nullptr});
     // The child prints too, so the parent says nothing before its end.
     TRY(waitpid(child, (int*)untouched(), 0) == child);
     SAY("posix_spawn: %d\n", error);
@@ -200,8 +201,8 @@ static void do_spawn(void) {
 static void on_signal(int number) { SAY("signal %d\n", number); }
 
 static void do_signal_stack(void) {
-    TRY(sigaltstack(&(stack_t){.ss_sp = untouched(), .ss_size = kSmall}, NULL));
-    TRY(sigaction(SIGUSR1, &(struct sigaction){.sa_handler = on_signal, .sa_flags = SA_ONSTACK}, NULL));
+    TRY(sigaltstack(&(stack_t){.ss_sp = untouched(), .ss_size = kSmall}, nullptr));
+    TRY(sigaction(SIGUSR1, &(struct sigaction){.sa_handler = on_signal, .sa_flags = SA_ONSTACK}, nullptr));
 }
 
 static void do_raise(void) { TRY(kill(getpid(), SIGUSR1)); }
@@ -227,13 +228,14 @@ static void do_receive(void) {
 static const struct {
     const char* name;
     void (*make)(void);
-} actions[] = {
-    ACTION(echo),         ACTION(sh),    ACTION(exit),         ACTION(chdir),     ACTION(exec),           ACTION(fexec),
-    ACTION(dlopen),       ACTION(wait),  ACTION(fork),         ACTION(stat),      ACTION(list),           ACTION(open),
-    ACTION(create),       ACTION(pread), ACTION(read),         ACTION(write),     ACTION(change),         ACTION(lock),
-    ACTION(test_locks),   ACTION(close), ACTION(map),          ACTION(touch),     ACTION(unmap),          ACTION(view),
-    ACTION(share),        ACTION(store), ACTION(unshare),      ACTION(pass_path), ACTION(pass_arguments), ACTION(spawn),
-    ACTION(signal_stack), ACTION(raise), ACTION(switch_stack), ACTION(receive),   ACTION(leave_mount),    {NULL, NULL}};
+} actions[] = {ACTION(echo),         ACTION(sh),      ACTION(exit),         ACTION(chdir),          ACTION(exec),
+               ACTION(fexec),        ACTION(dlopen),  ACTION(wait),         ACTION(fork),           ACTION(stat),
+               ACTION(list),         ACTION(open),    ACTION(create),       ACTION(pread),          ACTION(read),
+               ACTION(write),        ACTION(change),  ACTION(lock),         ACTION(test_locks),     ACTION(close),
+               ACTION(map),          ACTION(touch),   ACTION(unmap),        ACTION(view),           ACTION(share),
+               ACTION(store),        ACTION(unshare), ACTION(pass_path),    ACTION(pass_arguments), ACTION(spawn),
+               ACTION(signal_stack), ACTION(raise),   ACTION(switch_stack), ACTION(receive),        ACTION(leave_mount),
+               {nullptr, nullptr}};
 
 static void obey(void) {
     for (;;) {

@@ -21,11 +21,11 @@ int main(int argc, char** argv) {
     static volatile char memory[kBytes];
     for (int i = 0; i < kBytes; i += 512) memory[i] = 1;
     pthread_t reader;
-    if (pipe(second_byte) || sem_init(&first_byte, 0, 0) || pthread_create(&reader, NULL, reads, NULL)) return 1;
+    if (pipe(second_byte) || sem_init(&first_byte, 0, 0) || pthread_create(&reader, nullptr, reads, nullptr)) return 1;
     if (argc > 1) SAY("ready\n");
     sem_wait(&first_byte);
     TRY(poll(&(struct pollfd){second_byte[0], POLLIN, 0}, 1, -1));
-    pthread_join(reader, NULL);
+    pthread_join(reader, nullptr);
     int sum = 0;
     for (int i = 0; i < kBytes; i += 512) sum += memory[i];
     SAY("%d\n", sum);

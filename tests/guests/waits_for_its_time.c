@@ -63,9 +63,9 @@ static long wait_in(long kind) {
         case POLL:
             return poll(&input, 1, (int)limit_ms);
         case PPOLL:
-            return ppoll(&input, 1, &limit, NULL);
+            return ppoll(&input, 1, &limit, nullptr);
         case SELECT:
-            return select(quiet[0] + 1, &inputs, NULL, NULL, &time);
+            return select(quiet[0] + 1, &inputs, nullptr, nullptr, &time);
         case RECEIVE:
             return bare_call(SYS_recvfrom, quiet[0], (long)&byte, 1, MSG_PEEK);
         case SEND:
@@ -89,7 +89,7 @@ static void prepare(void) {
     sigset_t blocked;
     sigemptyset(&blocked);
     sigaddset(&blocked, SIGUSR1);
-    sigprocmask(SIG_BLOCK, &blocked, NULL);
+    sigprocmask(SIG_BLOCK, &blocked, nullptr);
     semaphore = semget(IPC_PRIVATE, 1, 0600);
     socketpair(AF_UNIX, SOCK_STREAM, 0, quiet);
     socketpair(AF_UNIX, SOCK_STREAM, 0, full);
@@ -126,12 +126,12 @@ int main(int count, char** words) {
     limit = (struct timespec){limit_ms / 1000, limit_ms % 1000 * 1000000};
     prepare();
     pthread_t threads[KINDS];
-    pthread_barrier_init(&start, NULL, KINDS + 1);
-    for (long kind = 0; kind < KINDS; kind++) pthread_create(&threads[kind], NULL, waiter, (void*)kind);
+    pthread_barrier_init(&start, nullptr, KINDS + 1);
+    for (long kind = 0; kind < KINDS; kind++) pthread_create(&threads[kind], nullptr, waiter, (void*)kind);
     pthread_barrier_wait(&start);
     SAY("waiting\n");
     if (count > 3) wake_all(threads[SIGNAL]);
-    for (int kind = 0; kind < KINDS; kind++) pthread_join(threads[kind], NULL);
+    for (int kind = 0; kind < KINDS; kind++) pthread_join(threads[kind], nullptr);
     semctl(semaphore, 0, IPC_RMID);
     for (int kind = 0; kind < KINDS; kind++) {
         long result = ends[kind].result, late_ms = ends[kind].took_ms - limit_ms;

@@ -13,12 +13,12 @@ static void handler(int signal) {
     while (read(0, &byte, 1) > 0) {
     }
     pthread_barrier_wait(&both);
-    sigaltstack(NULL, &stack);
+    sigaltstack(nullptr, &stack);
     IS(signal == SIGURG && stack.ss_flags == SS_ONSTACK && stack.ss_size == sizeof stacks[0]);
 }
 
 static void* wait_in_handler(void* stack) {
-    sigaltstack(&(stack_t){.ss_sp = stack, .ss_size = sizeof stacks[0]}, NULL);
+    sigaltstack(&(stack_t){.ss_sp = stack, .ss_size = sizeof stacks[0]}, nullptr);
     raise(SIGURG);
     return NULL;
 }
@@ -26,9 +26,9 @@ static void* wait_in_handler(void* stack) {
 int main(void) {
     pthread_t other;
     memset(ballast, 1, sizeof ballast);
-    pthread_barrier_init(&both, NULL, 2);
-    sigaction(SIGURG, &(struct sigaction){.sa_handler = handler, .sa_flags = SA_ONSTACK}, NULL);
-    pthread_create(&other, NULL, wait_in_handler, stacks[1]);
+    pthread_barrier_init(&both, nullptr, 2);
+    sigaction(SIGURG, &(struct sigaction){.sa_handler = handler, .sa_flags = SA_ONSTACK}, nullptr);
+    pthread_create(&other, nullptr, wait_in_handler, stacks[1]);
     wait_in_handler(stacks[0]);
-    return pthread_join(other, NULL) + ballast[getpid() % sizeof ballast] - 1;
+    return pthread_join(other, nullptr) + ballast[getpid() % sizeof ballast] - 1;
 }

@@ -23,8 +23,8 @@ static void* add_link(void* line) {
 }
 
 int main(int count, char** words) {
-    long links = count > 1 ? strtol(words[1], NULL, 10) : 0;
-    long computing_ms = count > 2 ? strtol(words[2], NULL, 10) : 0;
+    long links = count > 1 ? strtol(words[1], nullptr, 10) : 0;
+    long computing_ms = count > 2 ? strtol(words[2], nullptr, 10) : 0;
     compute(computing_ms);
     int file = open("chain", O_WRONLY | O_CREAT | O_EXCL, 0644), spare = open("input", O_RDONLY);
     if (file < 0 || signal(SIGUSR1, count_signal) == SIG_ERR) return 4;
@@ -33,7 +33,7 @@ int main(int count, char** words) {
         pthread_t thread = 0;
         if (link % 2 == 0)
             add_link(line);
-        else if (pthread_create(&thread, NULL, add_link, line) != 0 || pthread_join(thread, NULL) != 0)
+        else if (pthread_create(&thread, nullptr, add_link, line) != 0 || pthread_join(thread, nullptr) != 0)
             return 5;
         if (write(file, line, strlen(line)) < 0) return 6;
         // The descriptor must be at the start of its file whenever the process goes on.

@@ -11,6 +11,8 @@ from context import read_line
 from delegations import Guest, let_age, stats_of, users_file
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
+# By itself musl-gcc would call Debian's compiler, which may not know C23.
+MUSL = ["env", "REALGCC=gcc", "musl-gcc"]
 WRITES_IN_C = "#include <fcntl.h>\n#include <unistd.h>\n" \
               'int main(void) { int f = creat("log", 0600); for (int i = 0; i < 3000; i++) write(f, "x", 1); }'
 WRITES_IN_GO = 'package main\nimport "os"\n' \
@@ -50,7 +52,7 @@ def case_the_log_of_a_local_node_shows_that_each_shape_of_a_site_is_rewritten(ct
 def case_the_island_serves_musl_and_go_and_doctor_knows_this_library(ctx):
     """Go is tried where it is installed."""
     users_file(ctx, "writes.c", WRITES_IN_C.encode())
-    for compiler in ["cc"], ["musl-gcc"], ["musl-gcc", "-static"]:
+    for compiler in ["cc"], MUSL, [*MUSL, "-static"]:
         for source, at_least in ("writes.c", 1500), (TESTS / "guests/cancels_threads_in_hot_calls.c", 500):
             build(ctx, *compiler, "-w", "-pthread", source, "-o", "program")
             has_no_room = UNPADDED_MUSL_SITE.search(pathlib.Path(ctx.stage.work, "program").read_bytes())

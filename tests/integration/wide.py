@@ -14,6 +14,7 @@ from big_cluster import CPUS, big_cluster
 from context import wait_until
 from harness import processes
 from interface import Script
+from newer_libraries import MUSL
 from policy_rules import rule
 from served_home import ServedHome
 
@@ -263,7 +264,7 @@ def build_pinning_program(path, *compiler):
 
 @in_big_cluster
 def case_wide_lets_static_and_musl_programs_pin_themselves(ctx, script):
-    for compiler in ["cc", "-static"], ["cc", "-static-pie"], ["musl-gcc", "-static"], ["musl-gcc"]:
+    for compiler in ["cc", "-static"], ["cc", "-static-pie"], [*MUSL, "-static"], MUSL:
         build_pinning_program(f"{ctx.stage.work}/pins", *compiler)
         native = answer(script, "./pins", "--home")
         prints(script, "./pins $(nproc); ./pins 1024 || echo refused", [native, "refused"], "--wide")

@@ -53,7 +53,7 @@ static long ms_in_stat(pid_t pid, int way) {
     char* field = strrchr(text, ')');
     for (int i = 0; i < 12; i++) field = strchr(field + 1, ' ');
     long user = strtol(field, &field, 10);
-    return (user + strtol(field, NULL, 10)) * kTickMs;
+    return (user + strtol(field, nullptr, 10)) * kTickMs;
 }
 
 static void check_clocks(void) {
@@ -90,7 +90,7 @@ static bool is_spared(void) {
     int zero = open("/dev/zero", O_RDONLY);
     char byte;
     getrusage(RUSAGE_THREAD, &before);
-    for (int i = 0; i < kCalls; i++) EXPECT(read(zero, &byte, 1) == 1 && waitpid(1, NULL, WNOHANG) < 0);
+    for (int i = 0; i < kCalls; i++) EXPECT(read(zero, &byte, 1) == 1 && waitpid(1, nullptr, WNOHANG) < 0);
     getrusage(RUSAGE_THREAD, &after);
     close(zero);
     return after.ru_nvcsw - before.ru_nvcsw < 20;
@@ -108,7 +108,7 @@ static void check_in_forked_child(void) {
         EXPECT(ms_in_stat(child, 1) >= kLeastMs);
         exit(0);
     }
-    wait(NULL);
+    wait(nullptr);
 }
 
 static void check_with_pending_signals(void) {
@@ -117,7 +117,7 @@ static void check_with_pending_signals(void) {
     const struct timespec none = {0, 0};
     sigemptyset(&urgent);
     sigaddset(&urgent, SIGURG);
-    pthread_sigmask(SIG_BLOCK, &urgent, NULL);
+    pthread_sigmask(SIG_BLOCK, &urgent, nullptr);
     sigqueue(getpid(), SIGURG, (union sigval){2});
     check_figures();
     pthread_sigqueue(pthread_self(), SIGURG, (union sigval){1});
@@ -149,10 +149,10 @@ static void check_restarted_wait(void) {
     struct rusage used;
     pthread_t other;
     signal(SIGUSR1, end_child);
-    pthread_create(&other, NULL, interrupt_wait, NULL);
-    EXPECT(wait3(NULL, 0, &used) == child && ms_of(&used) >= kLeastMs);
+    pthread_create(&other, nullptr, interrupt_wait, nullptr);
+    EXPECT(wait3(nullptr, 0, &used) == child && ms_of(&used) >= kLeastMs);
     EXPECT(!getrusage(RUSAGE_CHILDREN, &used) && ms_of(&used) >= kLeastMs);
-    pthread_join(other, NULL);
+    pthread_join(other, nullptr);
     child = 0;
 }
 
@@ -173,7 +173,7 @@ static void unwind(int number) {
 static void unwind_at(int number) {
     first_frame = outermost_frame();
     unwound = 0;
-    sigaction(number, &(struct sigaction){.sa_handler = unwind}, NULL);
+    sigaction(number, &(struct sigaction){.sa_handler = unwind}, nullptr);
 }
 
 static void check_unwinding(int number) {
@@ -184,7 +184,7 @@ static void check_unwinding(int number) {
     unwind_at(number);
     EXPECT(!timer_create(CLOCK_MONOTONIC, &(struct sigevent){.sigev_signo = number}, &timer));
     for (int i = 0; i < 200; i++) {
-        timer_settime(timer, 0, &(struct itimerspec){.it_value.tv_nsec = 200000}, NULL);
+        timer_settime(timer, 0, &(struct itimerspec){.it_value.tv_nsec = 200000}, nullptr);
         while (unwound == i) EXPECT(i % 2 ? read(zero, &byte, 1) == 1 : times(&ticks) != -1);
     }
     EXPECT(cut_short == 0);
@@ -194,7 +194,7 @@ static void check_unwinding(int number) {
 
 static void check_interrupted_wait(void) {
     struct rusage used;
-    EXPECT(wait3(NULL, 0, &used) < 0 && errno == EINTR && unwound == 1 && cut_short == 0);
+    EXPECT(wait3(nullptr, 0, &used) < 0 && errno == EINTR && unwound == 1 && cut_short == 0);
 }
 
 static void forbid_statx(void) {
@@ -218,7 +218,7 @@ static void* compute(void* unused) {
 
 static void take_step(char step) {
     static pthread_t restless, computing;
-    if (step == 'x') pthread_create(&computing, NULL, compute, NULL);
+    if (step == 'x') pthread_create(&computing, nullptr, compute, nullptr);
     if (step == '+') EXPECT(becomes_spared());
     if (step == '-') EXPECT(!becomes_spared());
     if (step == 'f') check_figures(), sem_post(&asked), sem_wait(&answered);
@@ -234,8 +234,8 @@ static void take_step(char step) {
     if (step == 's') forbid_statx();
     if (step == 'r') check_without_libc();
     if (step == 'u') signal(SIGURG, _exit);
-    if (step == '(') is_restless = true, pthread_create(&restless, NULL, check_restlessly, NULL);
-    if (step == ')') is_restless = false, pthread_join(restless, NULL);
+    if (step == '(') is_restless = true, pthread_create(&restless, nullptr, check_restlessly, nullptr);
+    if (step == ')') is_restless = false, pthread_join(restless, nullptr);
 }
 
 int main(void) {
@@ -255,8 +255,8 @@ int main(void) {
     sem_init(&answered, 0, 0);
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &mask);
-    pthread_create(&other, NULL, check_when_asked, NULL);
-    pthread_sigmask(SIG_SETMASK, &mask, NULL);
+    pthread_create(&other, nullptr, check_when_asked, nullptr);
+    pthread_sigmask(SIG_SETMASK, &mask, nullptr);
     while (puts("done"), fflush(stdout), read(0, &byte, 1) == 1) take_step(byte);
     return 0;
 }

@@ -13,7 +13,7 @@ int main(void) {
     long (*draw)(void*, size_t, unsigned, void*, size_t) =
         dlsym(dlopen("linux-vdso.so.1", RTLD_LAZY | RTLD_NOLOAD), "__vdso_getrandom");
     int state_needs[16] = {0}, again[16] = {0};  // Its size, protection and flags.
-    setvbuf(stdout, NULL, _IONBF, 0);
+    setvbuf(stdout, nullptr, _IONBF, 0);
     if (!draw || draw(NULL, 0, 0, state_needs, ~0UL) != 0) return puts("none") < 0;
     void* state = mmap(NULL, 4096, state_needs[1], state_needs[2], -1, 0);
     signal(SIGUSR1, on_signal);

@@ -74,10 +74,10 @@ static int serve_readlink(const char* path, char* target, size_t room) {
 static int serve_readdir(const char* path, void* buffer, fuse_fill_dir_t fill, off_t offset,
                          struct fuse_file_info* file, enum fuse_readdir_flags flags) {
     (void)file, (void)flags;
-    struct dirent** entries = NULL;
-    int count = result_of(scandirat(source, admit("readdir", path, offset), &entries, NULL, alphasort));
+    struct dirent** entries = nullptr;
+    int count = result_of(scandirat(source, admit("readdir", path, offset), &entries, nullptr, alphasort));
     for (int i = 0; i < count; i++) {
-        fill(buffer, entries[i]->d_name, NULL, 0, 0);
+        fill(buffer, entries[i]->d_name, nullptr, 0, 0);
         free(entries[i]);
     }
     free((void*)entries);
@@ -164,6 +164,6 @@ int main(int count, char** words) {
         return 1;
     }
     snprintf(gate.sun_path, sizeof gate.sun_path, "%s", words[3]);
-    char* options[] = {words[0], "-f", "-omax_threads=64,max_idle_threads=64", words[2], NULL};
+    char* options[] = {words[0], "-f", "-omax_threads=64,max_idle_threads=64", words[2], nullptr};
     return fuse_main(4, options, &operations, NULL);
 }

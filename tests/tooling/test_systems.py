@@ -125,7 +125,8 @@ class Roots(InCheckout):
     """
     MICROMAMBA = """set -e
         until [ "$1" = --prefix ]; do shift; done
-        mkdir -p "$2/bin"
+        mkdir -p "$2"/{bin,lib/gcc/target/16}
+        echo '%{T*} %{!static:-rpath /opt/gcc/lib}' >"$2/lib/gcc/target/16/specs"
         printf '#!/bin/sh\\necho new compiler "$@"\\n' >"$2/bin/x86_64-conda-linux-gnu-c++"
         chmod +x "$2"/bin/*
     """
@@ -199,6 +200,7 @@ class Roots(InCheckout):
         self.mock("bin/micromamba", self.MICROMAMBA)
         self.helper("make")
         self.assertEqual(self.helper("run", "c++"), "new compiler --sysroot=/")
+        self.assertEqual(next(self.directory.rglob("specs")).read_text(), "%{T*}\n")
         self.assertEqual(len((self.directory / "calls").read_text().splitlines()), 1)
 
     def test_a_root_in_use_is_not_removed(self) -> None:

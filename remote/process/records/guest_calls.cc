@@ -1,5 +1,7 @@
 #include "remote/process/records/guest_calls.h"
 
+#include <sys/syscall.h>
+
 #include "loader/tracing/next_stop.h"
 
 namespace omx {

@@ -3,6 +3,8 @@
 #include <poll.h>
 #include <sys/socket.h>
 
+#include <climits>
+
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
 #include "loader/os/task_status.h"

@@ -2,6 +2,8 @@
 
 #include <sys/socket.h>
 
+#include <climits>
+
 #include "loader/os/task_status.h"
 #include "protocol/base/descriptor_io.h"
 #include "supervisor/base/options/job_setup.h"

@@ -38,4 +38,4 @@ static long do_patch_ballast(char** w) {
 }
 
 const Operation ballast_operations[] = {
-    {"patch-ballast", do_patch_ballast}, {"ballast", do_ballast}, {"sum-ballast", do_sum_ballast}, {NULL, NULL}};
+    {"patch-ballast", do_patch_ballast}, {"ballast", do_ballast}, {"sum-ballast", do_sum_ballast}, {nullptr, nullptr}};

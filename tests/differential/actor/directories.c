@@ -125,4 +125,4 @@ const Operation directory_operations[] = {{"list", do_list},       {"walk", do_w
                                           {"consume", do_consume}, {"convert", do_convert},   {"fill", do_fill},
                                           {"unlink", do_unlink},   {"rename", do_rename},     {"link", do_link},
                                           {"symlink", do_symlink}, {"mkdir", do_mkdir},       {"rmdir", do_rmdir},
-                                          {"toggle", do_toggle},   {"readlink", do_readlink}, {NULL, NULL}};
+                                          {"toggle", do_toggle},   {"readlink", do_readlink}, {nullptr, nullptr}};

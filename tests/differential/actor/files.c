@@ -266,7 +266,7 @@ static long do_store(char** w) {
 // PATH
 static long do_unmap(char** w) {
     char* memory = *mapping_of(w[0]);
-    *mapping_of(w[0]) = NULL;
+    *mapping_of(w[0]) = nullptr;
     return memory ? munmap(memory, kPageBytes) : 0;
 }
 
@@ -289,44 +289,24 @@ static long do_locks(char** w) {
 }
 
 // A take is a read whose result the test pools with those of other processes.
-const Operation file_operations[] = {{"cat", do_cat},
-                                     {"tally", do_tally},
-                                     {"open", do_open},
-                                     {"temporary", do_temporary},
-                                     {"close", do_close},
-                                     {"dup", do_dup},
-                                     {"dup2", do_dup2},
-                                     {"flags", do_flags},
-                                     {"setflags", do_setflags},
-                                     {"seek", do_seek},
-                                     {"tell", do_tell},
-                                     {"read", do_read},
-                                     {"take", do_read},
-                                     {"pread", do_pread},
-                                     {"preadv", do_preadv},
-                                     {"put", do_put},
-                                     {"pwrite", do_pwrite},
-                                     {"write", do_write},
-                                     {"correct", do_correct},
-                                     {"fsync", do_fsync},
-                                     {"truncate", do_truncate},
-                                     {"ftruncate", do_ftruncate},
-                                     {"chmod", do_chmod},
-                                     {"fchmod", do_fchmod},
-                                     {"access", do_access},
-                                     {"stat", do_stat},
-                                     {"lstat", do_lstat},
-                                     {"fstat", do_fstat},
-                                     {"statat", do_statat},
-                                     {"settimes", do_settimes},
-                                     {"times", do_times},
-                                     {"note", do_note},
-                                     {"changed", do_changed},
-                                     {"setxattr", do_setxattr},
-                                     {"getxattr", do_getxattr},
-                                     {"map", do_map},
-                                     {"store", do_store},
-                                     {"unmap", do_unmap},
-                                     {"lock", do_lock},
-                                     {"locks", do_locks},
-                                     {NULL, NULL}};
+const Operation file_operations[] = {{"cat", do_cat},           {"tally", do_tally},
+                                     {"open", do_open},         {"temporary", do_temporary},
+                                     {"close", do_close},       {"dup", do_dup},
+                                     {"dup2", do_dup2},         {"flags", do_flags},
+                                     {"setflags", do_setflags}, {"seek", do_seek},
+                                     {"tell", do_tell},         {"read", do_read},
+                                     {"take", do_read},         {"pread", do_pread},
+                                     {"preadv", do_preadv},     {"put", do_put},
+                                     {"pwrite", do_pwrite},     {"write", do_write},
+                                     {"correct", do_correct},   {"fsync", do_fsync},
+                                     {"truncate", do_truncate}, {"ftruncate", do_ftruncate},
+                                     {"chmod", do_chmod},       {"fchmod", do_fchmod},
+                                     {"access", do_access},     {"stat", do_stat},
+                                     {"lstat", do_lstat},       {"fstat", do_fstat},
+                                     {"statat", do_statat},     {"settimes", do_settimes},
+                                     {"times", do_times},       {"note", do_note},
+                                     {"changed", do_changed},   {"setxattr", do_setxattr},
+                                     {"getxattr", do_getxattr}, {"map", do_map},
+                                     {"store", do_store},       {"unmap", do_unmap},
+                                     {"lock", do_lock},         {"locks", do_locks},
+                                     {nullptr, nullptr}};

@@ -47,5 +47,8 @@ static long do_sum_successor(char** w) {
     return successor ? checksum(0, successor, kPageBytes) : 0;
 }
 
-const Operation library_operations[] = {
-    {"load", do_load}, {"fetch", do_fetch}, {"unload", do_unload}, {"sum-successor", do_sum_successor}, {NULL, NULL}};
+const Operation library_operations[] = {{"load", do_load},
+                                        {"fetch", do_fetch},
+                                        {"unload", do_unload},
+                                        {"sum-successor", do_sum_successor},
+                                        {nullptr, nullptr}};

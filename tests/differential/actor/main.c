@@ -53,6 +53,7 @@ static _Noreturn void give_up(const char* what) {
 long say(const char* format, ...) {
     va_list arguments;
     va_start(arguments, format);
+    // NOLINTNEXTLINE(clang-analyzer-security.VAList): it does not know the va_start of C23.
     vsnprintf(said, sizeof said, format, arguments);
     va_end(arguments);
     return 0;
@@ -63,7 +64,7 @@ uint32_t checksum(uint32_t sum, const void* data, size_t bytes) {
     return sum;
 }
 
-long number(const char* word) { return strtol(word, NULL, 0); }
+long number(const char* word) { return strtol(word, nullptr, 0); }
 int descriptor(const char* slot) { return slots[number(slot) % kSlots]; }
 void meet_other_thread(void) { pthread_barrier_wait(&meeting); }
 
@@ -224,7 +225,7 @@ static void take_slots(char* numbers) {
 int main(int count, char** words) {
     if (count < 3) return 2;
     own_program = words[0];
-    pthread_barrier_init(&meeting, NULL, 2);
+    pthread_barrier_init(&meeting, nullptr, 2);
     if (!strcmp(words[1], "--once")) {
         char text[kTextBytes];
         take_slots(words[2]);
@@ -241,9 +242,9 @@ int main(int count, char** words) {
     sigemptyset(&awaited);
     sigaddset(&awaited, SIGUSR1);
     sigaddset(&awaited, SIGRTMIN);
-    sigprocmask(SIG_BLOCK, &awaited, NULL);
+    sigprocmask(SIG_BLOCK, &awaited, nullptr);
     control_directory = words[1];
-    take_slots(NULL);
+    take_slots(nullptr);
     make_relay_pipes();
     serve_as(words[2]);
 }

@@ -23,4 +23,4 @@ static long do_getcwd(char** w) {
 }
 
 const Operation own_table_operations[] = {
-    {"unshare", do_unshare}, {"chdir", do_chdir}, {"umask", do_umask}, {"getcwd", do_getcwd}, {NULL, NULL}};
+    {"unshare", do_unshare}, {"chdir", do_chdir}, {"umask", do_umask}, {"getcwd", do_getcwd}, {nullptr, nullptr}};

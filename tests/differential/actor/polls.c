@@ -22,4 +22,4 @@ static long do_spin(char** w) {
     return found;
 }
 
-const Operation poll_operations[] = {{"fifo", do_fifo}, {"spin", do_spin}, {NULL, NULL}};
+const Operation poll_operations[] = {{"fifo", do_fifo}, {"spin", do_spin}, {nullptr, nullptr}};

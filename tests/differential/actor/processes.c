@@ -59,18 +59,18 @@ static long run(char* const* words) {
 static long do_program(char** w) {
     char numbers[kSlots * 12], *end = numbers;
     for (int i = 0; i < kSlots; i++) end += sprintf(end, "%d ", slots[i]);
-    return run((char*[]){(char*)own_program, "--once", numbers, w[0], w[1], w[2], w[3], w[4], NULL});
+    return run((char*[]){(char*)own_program, "--once", numbers, w[0], w[1], w[2], w[3], w[4], nullptr});
 }
 
 // PATH
-static long do_run(char** w) { return run((char*[]){w[0], NULL}); }
+static long do_run(char** w) { return run((char*[]){w[0], nullptr}); }
 
 // PATH ARGUMENTS. The program runs on as an orphan, and inherits no descriptor that could hold a lock.
 static long do_spawn(char** w) {
     pid_t child = fork();
     if (child) return wait_for(child);
     close_range(STDERR_FILENO + 1, ~0U, 0);
-    if (fork() == 0) execv(w[0], (char*[]){w[0], w[1], w[2], w[3], NULL});
+    if (fork() == 0) execv(w[0], (char*[]){w[0], w[1], w[2], w[3], nullptr});
     _exit(0);
 }
 
@@ -98,9 +98,9 @@ static void* run_errand(void* argument) {
 static long do_thread(char** w) {
     Errand errand = {.words = w};
     pthread_t id;
-    errno = pthread_create(&id, NULL, run_errand, &errand);
+    errno = pthread_create(&id, nullptr, run_errand, &errand);
     if (errno) return -1;
-    pthread_join(id, NULL);
+    pthread_join(id, nullptr);
     return say("%s", errand.text);
 }
 
@@ -146,9 +146,9 @@ static long do_signals(char** w) {
     sigset_t set;
     sigemptyset(&set);
     sigaddset(&set, SIGRTMIN);
-    sigaction(SIGRTMIN, &(struct sigaction){.sa_sigaction = add_signal, .sa_flags = SA_SIGINFO}, NULL);
-    pthread_sigmask(SIG_UNBLOCK, &set, NULL);
-    pthread_sigmask(SIG_BLOCK, &set, NULL);
+    sigaction(SIGRTMIN, &(struct sigaction){.sa_sigaction = add_signal, .sa_flags = SA_SIGINFO}, nullptr);
+    pthread_sigmask(SIG_UNBLOCK, &set, nullptr);
+    pthread_sigmask(SIG_BLOCK, &set, nullptr);
     return signal_sum;
 }
 
@@ -164,10 +164,10 @@ static long do_action(char** w) {
 static long do_limit(char** w) {
     struct rlimit limit;
     pid_t pid = (pid_t)number(w[0]);
-    if (prlimit(pid, RLIMIT_RSS, NULL, &limit) < 0) return -1;
+    if (prlimit(pid, RLIMIT_RSS, nullptr, &limit) < 0) return -1;
     if (!*w[1]) return (long)(limit.rlim_cur % 1000000);
     limit.rlim_cur = (rlim_t)number(w[1]);
-    return prlimit(pid, RLIMIT_RSS, &limit, NULL);
+    return prlimit(pid, RLIMIT_RSS, &limit, nullptr);
 }
 
 // The test adds the remaining operations, to order those of a job.
@@ -187,7 +187,7 @@ static long map_futexes(const char* path) {
 
 static long unmap_futexes(long result) {
     munmap(futexes, kPageBytes);
-    futexes = NULL;
+    futexes = nullptr;
     return result;
 }
 
@@ -213,7 +213,7 @@ static long do_await(char** w) {
         sigset_t set;
         sigemptyset(&set);
         sigaddset(&set, SIGUSR1);
-        return TEMP_FAILURE_RETRY(sigwaitinfo(&set, NULL));
+        return TEMP_FAILURE_RETRY(sigwaitinfo(&set, nullptr));
     }
     if (!strcmp(w[0], "futex")) {
         if (map_futexes(w[2]) < 0) return -1;
@@ -239,4 +239,4 @@ const Operation process_operations[] = {{"child", do_child},   {"program", do_pr
                                         {"sleep", do_sleep},   {"poke", do_poke},         {"mailbox", do_mailbox},
                                         {"signal", do_signal}, {"signals", do_signals},   {"meet", do_meet},
                                         {"post", do_post},     {"await", do_await},       {"action", do_action},
-                                        {"limit", do_limit},   {"progress", do_progress}, {NULL, NULL}};
+                                        {"limit", do_limit},   {"progress", do_progress}, {nullptr, nullptr}};

@@ -36,4 +36,4 @@ static long do_compute(char** w) {
 }
 
 const Operation semaphore_operations[] = {
-    {"sem-open", do_sem_open}, {"sem", do_sem}, {"compute", do_compute}, {NULL, NULL}};
+    {"sem-open", do_sem_open}, {"sem", do_sem}, {"compute", do_compute}, {nullptr, nullptr}};

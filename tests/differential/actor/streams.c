@@ -110,4 +110,4 @@ const Operation stream_operations[] = {{"channel", do_channel},
                                        {"drain", do_drain},
                                        {"send-records", do_send_records},
                                        {"collect-records", do_collect_records},
-                                       {NULL, NULL}};
+                                       {nullptr, nullptr}};

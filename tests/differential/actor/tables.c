@@ -101,4 +101,4 @@ static long do_call_home(char** w) {
 const Operation table_operations[] = {
     {"table-size", do_size}, {"table-write", do_write},   {"table-discard", do_discard},
     {"table-trim", do_trim}, {"table-swap", do_swap},     {"small", do_small},
-    {"table-sum", do_sum},   {"call-home", do_call_home}, {NULL, NULL}};
+    {"table-sum", do_sum},   {"call-home", do_call_home}, {nullptr, nullptr}};

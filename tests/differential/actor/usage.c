@@ -28,4 +28,4 @@ static long do_children_used(char** w) {
 }
 
 const Operation usage_operations[] = {
-    {"only-libc", do_only_libc}, {"has-used", do_has_used}, {"children-used", do_children_used}, {NULL, NULL}};
+    {"only-libc", do_only_libc}, {"has-used", do_has_used}, {"children-used", do_children_used}, {nullptr, nullptr}};

@@ -73,7 +73,7 @@ static long do_grow(char** w) {
 // VIEW
 static long do_end(char** w) {
     View view = *view_of(w);
-    *view_of(w) = (View){0};
+    *view_of(w) = (View){};
     return munmap(view.memory, view.bytes);
 }
 
@@ -103,4 +103,4 @@ static long do_sum_shards(char** w) {
 
 const Operation view_operations[] = {{"view", do_view},      {"view-sum", do_sum},          {"view-store", do_store},
                                      {"view-lock", do_lock}, {"view-grow", do_grow},        {"view-end", do_end},
-                                     {"shards", do_shards},  {"sum-shards", do_sum_shards}, {NULL, NULL}};
+                                     {"shards", do_shards},  {"sum-shards", do_sum_shards}, {nullptr, nullptr}};
