@@ -26,11 +26,9 @@ island = custom_target('island.bin', input: ['island/island.c', 'island/descript
     '-Wl,-T,' + meson.current_source_dir() / 'island/island.ld', '-o', '@OUTPUT@', '@INPUT@'])
 
 vdso_script = files('vdso/vdso.ld')
-vdso = custom_target('vdso.so', input: ['vdso/clocks.S', 'vdso/note.S', 'vdso/wait.S'], output: 'vdso.so',
-  depend_files: [vdso_script, 'vdso/clock_offsets.h', 'vdso/wait_frame.h', 'vdso/rest_mark.h'],
-  command: freestanding + ['-shared', '-Wl,-soname,linux-vdso.so.1', '-Wl,-Bsymbolic', '-Wl,--hash-style=both', '-Wl,--eh-frame-hdr',
-    '-Wl,-z,max-page-size=4096', '-Wl,-z,noseparate-code', '-Wl,-T,' + meson.current_source_dir() / 'vdso/vdso.ld',
-    '-o', '@OUTPUT@', '@INPUT@'])
+vdso = custom_target('vdso.so', input: 'vdso/vdso.S', output: 'vdso.so',
+  depend_files: [vdso_script, 'vdso/clocks.S', 'vdso/clock_offsets.h', 'vdso/wait.S', 'vdso/wait_frame.h', 'vdso/rest_mark.h'],
+  command: freestanding + ['-static', '-no-pie', '-Wl,-T,' + meson.current_source_dir() / 'vdso/vdso.ld', '-o', '@OUTPUT@', '@INPUT@'])
 
 # It is preloaded into programs with musl or any glibc. Linking it with this machine's would bind it to that version.
 wide = custom_target('wide.so', output: 'wide.so',

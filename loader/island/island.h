@@ -1,6 +1,6 @@
 /* The island: a few pages inside every guest, in which its hot file calls are answered without leaving the process.
  * The worker rewrites a hot call site (remote/forwarding/island/call_sites.h) to jump to a stub here. See docs/internals/island.md.
- * Both ends are of one build: the layout may change freely. C11, C++ and assembler.
+ * Both ends are of one build: the layout may change freely. C, C++ and assembler.
  *
  * Addresses are fixed and below 4 GiB, so that a site of eight bytes can name them; and below where any program is
  * linked to, so that no heap grows into them. */

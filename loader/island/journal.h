@@ -1,5 +1,5 @@
 /* A guest's journal: the memory through which the worker lends it files, and in which its island records what it has
- * done with them (docs/internals/island.md#the-journal). Both ends are of one build. C11 and C++. */
+ * done with them (docs/internals/island.md#the-journal). Both ends are of one build. C and C++. */
 #ifndef OMX_JOURNAL_H
 #define OMX_JOURNAL_H
 #include "loader/island/island.h"

@@ -1,5 +1,5 @@
 /* The page through which a worker tells its guests how far home's clocks are ahead of their CLOCK_MONOTONIC. All guests
- * of a job map it, read only; vdso/clocks.S reads it, remote/base/guest_clocks.cc writes it. C11 and C++.
+ * of a job map it, read only; vdso/clocks.S reads it, remote/base/guest_clocks.cc writes it. C and C++.
  *
  * CLOCK_MONOTONIC and CLOCK_BOOTTIME are home's by a time namespace, for the kernel too. CLOCK_REALTIME is in none: but
  * on one machine it is CLOCK_MONOTONIC plus a number that changes only when somebody sets the clock, and that number is

@@ -1,5 +1,5 @@
 /* The plan of a restore as it lies in its memfd: written by loader/restore/plan_writer.cc on the node, read by stub.c and
- * runner.c inside the stub. Both ends are of one build, so the layout may change freely. C11 and C++.
+ * runner.c inside the stub. Both ends are of one build, so the layout may change freely. C and C++.
  *
  *   header | runner's code (page aligned) | operations, their texts' data, runner's stack (page aligned)
  *

@@ -2,11 +2,7 @@
  * functions elsewhere. So this object offers the same names and calls the node's vDSO, which the runner has moved aside.
  * Clocks that no time namespace covers are computed from the worker's clock page (stub/clock_page.h).
  *
- * The object is placed by copying, so it has no relocations, and the runner's plan fills in __omx_clock before the copy.
- *
- * This code is part of the protocol and of the save format, which is why no compiler makes it. A process brings pointers
- * to these functions from another release, and a thread that migrates in one of these system calls continues behind it
- * with the same registers and stack. No instruction may move or change; new code belongs at the end of wait.S. */
+ * vdso.S includes this file, and says why no instruction may change. */
 #include <asm/unistd.h>
 
 #include "clock_offsets.h"
@@ -22,21 +18,6 @@
 #define WITHOUT_A_CALL (FROM_PAGE | 1 << MONOTONIC | 1 << MONOTONIC_COARSE | 1 << BOOTTIME)
 #define SECOND_NS 1000000000
 
-.macro begin name
-    .p2align 4
-    .globl __vdso_\name
-    .type __vdso_\name, @function
-__vdso_\name:
-    .cfi_startproc
-.endm
-
-.macro end name
-    .cfi_endproc
-    .size __vdso_\name, . - __vdso_\name
-    .weak \name
-    .set \name, __vdso_\name
-.endm
-
 .macro aligned
     .p2align 4,,10
     .p2align 3
@@ -45,32 +26,21 @@ __vdso_\name:
 .macro save registers:vararg
 .irp register, \registers
     push \register
-    .cfi_adjust_cfa_offset 8
-    .cfi_rel_offset \register, 0
 .endr
 .endm
 
 .macro restore registers:vararg
 .irp register, \registers
     pop \register
-    .cfi_adjust_cfa_offset -8
 .endr
-.endm
-
-.macro reserve bytes
-    sub $\bytes, %rsp
-    .cfi_adjust_cfa_offset \bytes
 .endm
 
 /* Undoes a frame of all six saved registers, and leaves the function by the instruction `exit`. */
 .macro leave_by exit, bytes, result=
     add $\bytes, %rsp
-    .cfi_remember_state
-    .cfi_adjust_cfa_offset -\bytes
     \result
     restore %rbx, %rbp, %r12, %r13, %r14, %r15
     \exit
-    .cfi_restore_state
 .endm
 
 .macro clear_last_arguments
@@ -124,25 +94,14 @@ __vdso_\name:
     cmp \scratch, \before
 .endm
 
-    .section .omx_clock, "a"
-    .balign 32
-    .globl __omx_clock
-    .type __omx_clock, @object
-    .size __omx_clock, OMX_NODE_BYTES
-__omx_clock:
-.Lnode:
-    .zero OMX_NODE_BYTES
-
-    .text
-
 /* r12 is __omx_clock, rbp is the clock page or null, and r15 points to the result. The seconds are stored first, as the
  * kernel does it, so that a bad pointer faults at the same address. */
-begin clock_gettime
+__vdso_clock_gettime:
     save %r15
     mov %rsi, %r15
     save %r14, %r13, %r12, %rbp, %rbx
-    reserve 24
-    lea .Lnode(%rip), %r12
+    sub $24, %rsp
+    lea __omx_clock(%rip), %r12
     mov OMX_NODE_PAGE(%r12), %rbp
     cmp $TAI, %edi
     ja .Lother_clock
@@ -306,15 +265,15 @@ begin clock_gettime
 .Lcoarse_later:
     mov %rdx, %rdi
     jmp .Lcoarse_back
-end clock_gettime
+    .nops 11
 
 /* r12 is __omx_clock, rbx is the clock page or null, and r14 points to the result. */
-begin gettimeofday
+__vdso_gettimeofday:
     save %r15, %r14
     mov %rdi, %r14
     save %r13, %r12, %rbp, %rbx
-    reserve 24
-    lea .Lnode(%rip), %r12
+    sub $24, %rsp
+    lea __omx_clock(%rip), %r12
     mov OMX_NODE_PAGE(%r12), %rbx
     mov OMX_NODE_GETTIMEOFDAY(%r12), %rax
     test %rbx, %rbx
@@ -395,15 +354,15 @@ begin gettimeofday
     sub %rdi, %rdx
     mov %rdx, 8(%r14)
     jmp .Lday_return
-end gettimeofday
+    .nops 7
 
 /* time(2) reads the coarse clock, and so is never ahead of the fine one. The registers are used as in gettimeofday. */
-begin time
+__vdso_time:
     save %r15, %r14
     mov %rdi, %r14
     save %r13, %r12, %rbp, %rbx
-    reserve 40
-    lea .Lnode(%rip), %r12
+    sub $40, %rsp
+    lea __omx_clock(%rip), %r12
     movq $0, (%rsp)
     movq $0, 8(%rsp)
     mov OMX_NODE_PAGE(%r12), %rbx
@@ -472,10 +431,11 @@ begin time
     syscall
     mov (%rsp), %rcx
     jmp .Ltime_store
-end time
+    .nops 11
+    .nops 2
 
-begin clock_getres
-    lea .Lnode(%rip), %rax
+__vdso_clock_getres:
+    lea __omx_clock(%rip), %rax
     mov OMX_NODE_GETRES(%rax), %rax
     test %rax, %rax
     je .Lgetres_by_call
@@ -493,11 +453,11 @@ begin clock_getres
     xor %edx, %edx
     syscall
     ret
-end clock_getres
+    .nops 2
 
 /* The node's numbers of the CPU and of its memory node are folded below the counts in the clock page. */
-begin getcpu
-    lea .Lnode(%rip), %rcx
+__vdso_getcpu:
+    lea __omx_clock(%rip), %rcx
     save %r12, %rbp
     mov %rdi, %rbp
     save %rbx
@@ -531,10 +491,8 @@ begin getcpu
 .Lgetcpu_done:
     xor %eax, %eax
 .Lgetcpu_return:
-    .cfi_remember_state
     restore %rbx, %rbp, %r12
     ret
-    .cfi_restore_state
     aligned
 .Lgetcpu_by_call:
     clear_last_arguments
@@ -542,6 +500,3 @@ begin getcpu
     syscall
     restore %rbx, %rbp, %r12
     ret
-end getcpu
-
-    .section .note.GNU-stack, "", @progbits

@@ -5,7 +5,6 @@
 #include "wait_frame.h"
 
 .macro restore_and_jump distance, depth=OMX_WAIT_DEPTH, restores_rdi=1
-    .cfi_remember_state
     .if \restores_rdi
     mov OMX_WAIT_ARGS(%rsp), %rdi
     .endif
@@ -15,19 +14,10 @@
     mov OMX_WAIT_RETURN(%rsp), %rcx
     lea \distance(%rcx), %rcx
     lea \depth(%rsp), %rsp
-    .cfi_def_cfa_offset 0
-    .cfi_register %rip, %rcx
     jmp *%rcx
-    .cfi_restore_state
 .endm
 
-    .text
-    .globl __omx_wait
-    .type __omx_wait, @function
 __omx_wait:
-    .cfi_startproc
-    .cfi_def_cfa_offset OMX_WAIT_DEPTH
-    .cfi_offset %rip, OMX_WAIT_RETURN - OMX_WAIT_DEPTH
     syscall /* the program's call, with the shorter time-out */
     jmp done
     .org __omx_wait + OMX_WAIT_POLL_CALL
@@ -46,17 +36,10 @@ ready:
     .org ready + 9, 0xcc /* keeps what follows in its place */
 make_call:
     restore_and_jump -2, restores_rdi=0
-    .cfi_endproc
-    .size __omx_wait, . - __omx_wait
 
 /* The rest of a half-done write or receive (supervisor/process/records/rest_frame.h), in one call or two. The program gets the sum of all
  * parts. No instruction here changes the flags. */
-    .globl __omx_rest
-    .type __omx_rest, @function
 __omx_rest:
-    .cfi_startproc
-    .cfi_def_cfa_offset OMX_REST_DEPTH
-    .cfi_offset %rip, OMX_WAIT_RETURN - OMX_REST_DEPTH
 call_for_part:
     syscall
     mov %rax, %rcx
@@ -78,11 +61,9 @@ tail:
     mov OMX_REST_TAIL_ARGS + 8(%rsp), %rdx
     mov OMX_WAIT_NR(%rsp), %rax
     jmp call_for_part
-    .cfi_endproc
-    .size __omx_rest, . - __omx_rest
 
 /* A part of __omx_wait: the rest of a transfer is not made after POLLERR (rest_mark.h). Threads migrate between releases with
- * addresses of the code above, so that must not move. This part therefore comes last, and has no unwind information. */
+ * addresses of the code above, so that must not move. This part therefore comes last. It has no unwind information. */
 look_for_error:
     mov OMX_WAIT_NR(%rsp), %rax
     mov OMX_WAIT_ARGS(%rsp), %rdi
@@ -99,4 +80,3 @@ is_rest:
     movzbl %ch, %ecx
     jrcxz no_error
     jmp timed_out
-    .section .note.GNU-stack, "", @progbits
