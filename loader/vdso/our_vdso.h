@@ -1,4 +1,4 @@
-// Finding our vDSO (vdso/clocks.S) in a process: it lies where home's lay, or in front of a copy of that
+// Finding our vDSO (vdso/vdso.S) in a process: it lies where home's lay, or in front of a copy of that
 // (vdso_detours.h).
 #pragma once
 #include "loader/procfs/maps.h"

@@ -3,6 +3,7 @@
  * Every byte is part of the protocol and of the save format. Processes bring pointers into it from other releases, threads
  * migrate in its system calls, and each release finds it in a process by comparing all of it (our_vdso.cc). So neither a
  * compiler nor a linker makes any part of it, and the ELF tables are written out here. */
+#include "clock_offsets.h"
 
 .macro segment type, flags, start, end, alignment
     .long \type, \flags
@@ -93,7 +94,7 @@ note_end:
 /* The plan fills in this struct omx_clock. */
     .org 0x580
 __omx_clock:
-    .zero 48
+    .zero OMX_NODE_BYTES
 
 /* The unwind tables of the seven functions. `readelf --debug-dump=frames vdso.so` decodes them. */
 unwind_index:

@@ -1,5 +1,5 @@
 // Who has run at home before it leaves keeps pointers into home's vDSO: glibc looks its functions up once. So a copy of
-// that vDSO travels, in which each function leads to ours (vdso/clocks.S), which lies right in front of it, where the
+// that vDSO travels, in which each function leads to ours (vdso/vdso.S), which lies right in front of it, where the
 // kernel's data pages were.
 #pragma once
 #include "protocol/base/bytes.h"

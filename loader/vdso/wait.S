@@ -62,8 +62,7 @@ tail:
     mov OMX_WAIT_NR(%rsp), %rax
     jmp call_for_part
 
-/* A part of __omx_wait: the rest of a transfer is not made after POLLERR (rest_mark.h). Threads migrate between releases with
- * addresses of the code above, so that must not move. This part therefore comes last. It has no unwind information. */
+/* A part of __omx_wait: the rest of a transfer is not made after POLLERR (rest_mark.h). It has no unwind information. */
 look_for_error:
     mov OMX_WAIT_NR(%rsp), %rax
     mov OMX_WAIT_ARGS(%rsp), %rdi
