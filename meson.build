@@ -1,5 +1,5 @@
 project('omxsup', 'cpp', 'c',
-  version: '0.4.0', license: 'GPL-2.0-or-later', meson_version: '>=1.0',
+  version: '0.5.0', license: 'GPL-2.0-or-later', meson_version: '>=1.0',
   default_options: ['warning_level=3', 'optimization=2', 'debug=false', 'b_ndebug=false', 'b_staticpic=false', 'strip=true'])
 
 if host_machine.cpu_family() != 'x86_64' or host_machine.system() != 'linux'

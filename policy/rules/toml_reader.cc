@@ -57,7 +57,7 @@ bool is_valid(const std::string& word, const PolicyKey& key) {
 
 Status read_word(const toml::node& value, const PolicyKey& key, PolicySetting& setting) {
     auto word = value.value_exact<std::string>().value_or("");
-    if (word.size() > codec::kMaxTextBytes || printable(word) != word)
+    if (word.size() > codec::kMaxTextBytes || printable(word, BidiControls::keep) != word)
         return wrong(value.source(),
                      fmt::format("a string has {} bytes at most, and no control characters", codec::kMaxTextBytes));
     word.erase(word.find_last_not_of(' ') + 1).erase(0, word.find_first_not_of(' '));

@@ -12,7 +12,7 @@ namespace {
 
 // Jansson refuses invalid UTF-8.
 std::string with_valid_utf8(std::string_view text) {
-    auto valid = printable(text);
+    auto valid = printable(text, BidiControls::keep);
     for (size_t i = 0; i < text.size(); i++)
         if (static_cast<unsigned char>(text[i]) < 0x80) valid[i] = text[i];
     return valid;
@@ -28,7 +28,7 @@ std::string in_one_line(const json_t* value) {
     constexpr size_t kExactDigits = std::numeric_limits<double>::digits10;
     std::string text;
     json_dump_callback(value, append, &text, JSON_ENCODE_ANY | JSON_REAL_PRECISION(kExactDigits));
-    return text;
+    return printable(text, BidiControls::escape);
 }
 
 bool is_nested(json_t* value) {

@@ -4,6 +4,8 @@
 #include <array>
 #include <cctype>
 #include <cmath>
+#include <cstdlib>
+#include <map>
 
 namespace omx {
 namespace {
@@ -97,6 +99,16 @@ std::optional<uint64_t> parse_size(std::string_view text) {
     double fraction = 0;
     if (*shift == 0 || std::from_chars(point, number.end(), fraction).ptr != number.end() || fraction >= 1) return {};
     return (whole << *shift) + static_cast<uint64_t>(std::ldexp(fraction, static_cast<int>(*shift)));
+}
+
+std::optional<double> parse_time(const std::string& text, std::optional<double> bare_unit) {
+    const std::map<std::string, std::optional<double>> units{{"", bare_unit}, {"s", 1},    {"sec", 1},  {"m", 60},
+                                                             {"min", 60},     {"h", 3600}, {"d", 86400}};
+    char* rest = nullptr;
+    double number = std::strtod(text.c_str(), &rest);
+    auto found = units.find(lower_case(stripped(rest)));
+    if (rest == text.c_str() || !std::isfinite(number) || number < 0 || found == units.end()) return {};
+    return found->second.transform([number](double unit) { return number * unit; });
 }
 
 std::string_view closest_word(std::string_view typed, std::span<const std::string> known) {

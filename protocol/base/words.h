@@ -33,6 +33,9 @@ std::vector<std::string> split_list(std::string_view);
 // 4096, 64K, 1.5G, 2 MiB or 10gb; all units are powers of 1024. Nothing for a negative or too large value.
 std::optional<uint64_t> parse_size(std::string_view);
 
+// 90s, 5m, 1.5h or 2 d, in seconds. A number without a unit is taken only if `bare_unit` gives its seconds.
+std::optional<double> parse_time(const std::string&, std::optional<double> bare_unit = std::nullopt);
+
 // The known word that `typed` is most likely a misspelling or the beginning of, or an empty one.
 std::string_view closest_word(std::string_view typed, std::span<const std::string> known);
 // The same as the end of a message.

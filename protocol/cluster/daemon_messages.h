@@ -65,6 +65,7 @@ struct MoveOutcome {
 struct NodesQuery {};
 
 constexpr const char* kNodeHasStopped = "it has been stopped";
+constexpr const char* kHowToStartMembers = "`omxsup cluster start` starts a stopped member";
 constexpr const char* kNodeIsRemoved = "it has been removed from the cluster; run `omxsup cluster leave` on it";
 
 struct NodeRow {

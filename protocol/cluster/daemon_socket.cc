@@ -133,7 +133,9 @@ Result<NodeStatus> command_node(const std::string& verb) {
         if (!status || !status->error.empty()) return fail(status ? status->error : "the daemon's answer is no status");
         return std::move(*status);
     }
-    return fail("no node of yours runs on this machine: start `omxsup node`, or set $OMXSUP_DAEMON to its socket");
+    return fail(
+        "no node of yours runs on this machine: start it with `omxsup cluster start` on a member and otherwise with "
+        "`omxsup node`, or set $OMXSUP_DAEMON to its socket");
 }
 
 Result<std::vector<NodeRow>> nodes_of_cluster(const std::string& name) {

@@ -1,4 +1,4 @@
-// How the holder of the cluster key steers another member's node through its gate (docs/admin/security.md).
+// How the holder of the cluster key steers another member's node through its gate (docs/internals/security.md).
 #pragma once
 #include <functional>
 

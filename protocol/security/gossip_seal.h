@@ -1,5 +1,5 @@
-// Authenticates the datagrams between members, and spreads revocations (docs/admin/security.md). It owns this daemon's
-// gossip key and what it has accepted from each peer. It does no I/O and reads no clock.
+// Authenticates the datagrams between members, and spreads revocations (docs/internals/security.md). It owns this
+// daemon's gossip key and what it has accepted from each peer. It does no I/O and reads no clock.
 #pragma once
 #include <functional>
 #include <map>

@@ -1,4 +1,5 @@
-// How a member reaches a node's gate (docs/admin/security.md), to start a job or to be admitted. These functions wait.
+// How a member reaches a node's gate (docs/internals/security.md), to start a job or to be admitted. These functions
+// wait.
 #pragma once
 #include "protocol/security/key_store.h"
 #include "protocol/security/tls_channel.h"

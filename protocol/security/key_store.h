@@ -1,4 +1,4 @@
-// A user's keys and what the user knows of the cluster, as files in one directory (docs/admin/security.md has the
+// A user's keys and what the user knows of the cluster, as files in one directory (docs/internals/security.md has the
 // formats). It caches nothing, so it sees what other processes write.
 #pragma once
 #include <set>
@@ -53,6 +53,8 @@ public:
                                           int64_t now_s) const;
 
     [[nodiscard]] Result<std::vector<Admission>> members() const;
+    // These are in lower case, since patterns ignore case. Removed members hold no name.
+    [[nodiscard]] Result<std::set<std::string>> names_of_members() const;
     Status add_member(const Admission&) const;
     [[nodiscard]] Result<std::vector<Revocation>> revocations() const;
     Status add_revocations(std::span<const Revocation>) const;
@@ -86,8 +88,6 @@ public:
 
 private:
     [[nodiscard]] PrivateFile file(const char* name) const { return PrivateFile(directory_ / name, owner_); }
-    // These are in lower case, since patterns ignore case. Removed members hold no name.
-    [[nodiscard]] Result<std::set<std::string>> names_of_members() const;
     [[nodiscard]] Result<std::set<std::string>> names_in_tokens(int64_t now_s) const;
 
     std::filesystem::path directory_;

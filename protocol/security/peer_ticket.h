@@ -1,4 +1,4 @@
-// What home gives two nodes so that they can open a peer link (docs/admin/security.md, "Links between nodes").
+// What home gives two nodes so that they can open a peer link (docs/internals/security.md, "Links between nodes").
 #pragma once
 #include "protocol/security/keys.h"
 #include "protocol/wire/codec.h"

@@ -1,4 +1,4 @@
-// How a system service vouches for a user of its machine, who has no key (docs/admin/security.md).
+// How a system service vouches for a user of its machine, who has no key (docs/internals/security.md).
 #pragma once
 #include "protocol/base/unique_fd.h"
 #include "protocol/security/admission.h"

@@ -83,8 +83,6 @@ std::string syscalls_json() { return Json::array(rows(), row_json).lines(); }
 
 std::string syscalls_markdown() {
     std::string text = "# Where each system call runs\n\n"
-        "This page is printed by `omxsup syscalls --markdown`; don't edit it. How to change it:\n"
-        "[adding a call](../internals/adding-a-call.md).\n\n"
         "Places: *forward*: the deputy at home runs it. *local*: the node's kernel runs it, without a trap.\n"
         "*both*: home first, then the node too. *life*: both halves act together. *memory of*: it acts on the\n"
         "memory of another process, which must be on the same node, or the guest migrates home. *home*: it can\n"

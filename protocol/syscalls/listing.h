@@ -1,4 +1,4 @@
-// The table for people: `omxsup syscalls`, its JSON, and docs/reference/syscalls.md, which a test compares with this.
+// The table for people: `omxsup syscalls`, as text, JSON or Markdown.
 #pragma once
 #include <string>
 

@@ -11,7 +11,7 @@
 // the first, because a length word stands behind the buffer that it measures: home always knows a length before it
 // meets what it bounds. A flat piece is u32 n (readable, for an out-buffer writable, leading bytes) and, if it goes in,
 // n bytes. NULL pointers and such as can't be a program's have no piece: both ends see them in the arguments.
-// Wire form of a reply: i64 result, u16 restart, u16 zero, u32 count, then per out-buffer u64 guest address, u32 n and
+// Wire form of a reply: i64 result, u16 restart, u8 ignored, u8 may_tell, u32 count, then per out-buffer u64 guest address, u32 n and
 // n bytes, then the attachment.
 //
 // More than kMaxPayload bytes in one direction don't fit a frame. Reads, writes, sends and receives of more are made

@@ -1,5 +1,5 @@
 // The one table: what happens to every x86-64 system call. See docs/internals/adding-a-call.md.
-// Filter, encoder, decoder, trace, `omxsup syscalls`, docs/reference/syscalls.md and the completeness test derive from it.
+// Filter, encoder, decoder, trace, `omxsup syscalls` and the completeness test derive from it.
 #pragma once
 #include <array>
 #include <cstdint>

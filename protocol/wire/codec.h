@@ -21,6 +21,7 @@
 namespace omx::codec {
 
 // The dialect for other machines and releases. Texts end on a terminal or in a log, so they are cut and made printable.
+// Controls of direction stay, because a path in a policy may have them.
 struct Wire {};
 // The dialect for another process of this program, in which every value arrives as it is. A derived one may pass files.
 struct Local {};
@@ -151,7 +152,7 @@ private:
         } else if constexpr (OneOf<T, Bytes, std::vector<char>>) {
             packed(value);
         } else if constexpr (std::is_base_of_v<std::string, T>) {
-            value = kIsLocal ? in_.text() : printable(in_.text());
+            value = kIsLocal ? in_.text() : printable(in_.text(), BidiControls::keep);
             require(kIsLocal || value.size() <= kBoundOf<T>);
         } else if constexpr (kIsA<T, std::variant>) {
             get_alternative(value, in_.get<uint8_t>());

@@ -1,4 +1,4 @@
-// The types of frames. docs/internals/protocol.md has a row for each, and frames.h has their bodies.
+// The types of frames. frames.h has their bodies, and docs/internals/protocol.md the order of their exchanges.
 #pragma once
 #include <cstdint>
 
@@ -14,7 +14,7 @@ enum class FrameType : uint16_t {
     reply = 11,        // home -> node: its result
     image = 12,        // home -> node: restore this new program
     image_done = 13,   // node -> home: the image runs, or why it cannot
-    signal = 14,       // home -> node: deliver this signal to the guest
+    signal = 14,       // home -> node: deliver this signal to the guest; node -> home: the thread blocks it
     kill = 15,         // home -> node: end this guest now; answered by gone
     gone = 16,         // node -> home: the guest has exited
     lost = 17,         // node -> home: the guest was ended for a reason that a person must read
@@ -22,7 +22,7 @@ enum class FrameType : uint16_t {
     file_data = 19,    // home -> node, bulk: that content
     file_done = 20,    // node -> home: the handle is no longer needed
     freeze = 21,       // home -> node: stop or continue a guest, for job control
-    mask = 22,         // node -> home: the thread's signal mask has changed natively, in a handler
+    mask = 22,         // node -> home: a handler has changed the thread's mask; home -> node: the deputy blocks more
     ping = 23,         // both ways
     pong = 24,         // both ways: answers a ping, with its body
     undo = 28,         // node -> home: a clone has failed here, so its half at home goes unseen

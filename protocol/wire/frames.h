@@ -265,7 +265,7 @@ struct ExpectFrame {
     std::vector<FileKey> files;
     std::vector<Room> rooms;
     DigestSeed seed{};
-    SessionToken former{};  // Of its last session on this node, or zeroes.
+    SessionToken former{};  // Unused.
     Family family{};        // Only with Feature::families.
     InnerPid inner{};
 
@@ -297,6 +297,7 @@ struct HeldFrame {
     [[nodiscard]] bool is_sound() const;
 };
 
+// Only release 0.4.0 sends it.
 struct ToComeFrame {
     HomePid pid;
     std::vector<AddressRange> pages;
@@ -391,14 +392,15 @@ struct ProcAsk {
     [[nodiscard]] bool is_sound() const { return pid.value > 0 && task.value > 0 && bytes <= kMaxFrameBytes / 2; }
 };
 
-// Answers the ProcAsk of its id.
+// Answers the ProcAsk of its id. A text omits the node's own mappings, and names files by home's device and inode.
 struct ProcTold {
-    int32_t error = 0;  // An errno, or 0.
-    uint32_t written = 0;
+    int32_t error = 0;     // An errno, or 0. ESRCH: the guest is not here. EOWNERDEAD: it was killed meanwhile.
+    uint32_t written = 0;  // With a text, it counts the guest's calls that have reached the worker.
     View data;
     [[nodiscard]] bool is_sound() const;
 };
 
+// The frame's id is the CPU time of the worker's thread in microseconds, or 0.
 struct ClockAsk {
     int64_t asked = 0;     // The node's time, which comes back with the answer.
     uint32_t at_work = 0;  // The runnable tasks on the node, of all jobs.

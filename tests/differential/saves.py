@@ -37,7 +37,7 @@ def may_open_again(play, link):
 
 
 def documented_reason(play, said):
-    """The row of docs/reference/saving.md that the refusal names, provided that it is true of the job."""
+    """The item of docs/reference/saving.md that the refusal names, provided that it is true of the job."""
     if play.settings["container"] != "none" and re.search("as in a container|is pid 1|has another user", said):
         return "a container"
     if re.search(rf"/dev/shm/sem\..* is shared with process {play.actors[OUTSIDER].pid},", said):

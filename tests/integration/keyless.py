@@ -2,7 +2,7 @@
 
 BY_REASON = {
     "They found clusters themselves, and need users who are no members.": """
-        fair_shares member_names one_seat second_users secure_links served_home system_service whole_cluster""",
+        fair_shares member_names one_seat second_users secure_links served_home slips system_service whole_cluster""",
     "They read or write the frames of a link.": """
         exactly_once steps versions wire a_node_that_is_slow_to_answer_is_reconnected
         next_node_that_fails_at_any_step the_options_of_a_job_follow_its_processes""",

@@ -353,6 +353,7 @@ def case_a_save_of_version_1_is_restored(ctx):
 def case_a_save_of_version_2_is_restored(ctx):
     """Its program copies a line. It has noted a file that does not exist."""
     saves = Saves(ctx)
+    # The samples name no CPU features, so that every machine can restore them.
     saves.file.write_bytes((pathlib.Path(__file__).parents[1] / "samples/save-v2").read_bytes())
     saves.file.chmod(0o600)
     ctx.user.give(saves.file)

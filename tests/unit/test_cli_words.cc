@@ -23,6 +23,16 @@ TEST_CASE("command words: sizes") {
         CHECK_MESSAGE(!parse_size(wrong), std::string(wrong));
 }
 
+TEST_CASE("command words: times") {
+    CHECK(parse_time("5s") == 5);
+    CHECK(parse_time("5 MIN") == 300);
+    CHECK(parse_time("1.5h") == 5400);
+    CHECK(parse_time("2d") == 172800);
+    CHECK(parse_time("60", 1) == 60);
+    for (const char* wrong : {"", "60", "s", "-1s", "5ms", "1h30m", "infs", "nans", "1e999h"})
+        CHECK_MESSAGE(!parse_time(wrong), std::string(wrong));
+}
+
 TEST_CASE("command words: the closest one") {
     const std::vector<std::string> known{"run", "node", "nodes", "ps", "migrate"};
     CHECK(closest_word("rnu", known) == "run");

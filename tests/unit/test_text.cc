@@ -17,6 +17,15 @@ TEST_CASE("printable replaces each byte of a control character") {
     CHECK(printable("\xc2\x80\xc2\x9f") == "????");
 }
 
+TEST_CASE("printable replaces, keeps or escapes the controls of direction") {
+    // NOLINTNEXTLINE(misc-misleading-bidirectional): they are the subject.
+    const std::string text = "a\u202e\u05d0\u2066\u200f\u061c";
+    CHECK(printable(text) == "a???\u05d0????????");
+    CHECK(printable(text, BidiControls::keep) == text);
+    CHECK(printable(text, BidiControls::escape) == "a\\u202e\u05d0\\u2066\\u200f\\u061c");
+    CHECK(printable("\u200d\u202f\u2065\u206a") == "\u200d\u202f\u2065\u206a");
+}
+
 TEST_CASE("printable replaces each byte of invalid UTF-8") {
     SUBCASE("overlong") { CHECK(printable("\xc0\xaf \xe0\x9f\xbf \xf0\x8f\xbf\xbf") == "?? ??? ????"); }
     SUBCASE("surrogate") { CHECK(printable("\xed\xa0\x80 \xed\xbf\xbf") == "??? ???"); }

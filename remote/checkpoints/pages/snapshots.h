@@ -1,5 +1,6 @@
 // Parked forks of guests, which keep their memory as it was at a checkpoint (docs/internals/checkpoints.md). It owns
 // those processes. They are no guests, never run the program's code, and may end at any time.
+// A write to a tracked or copied huge page splits it, until khugepaged joins it again.
 #pragma once
 #include <functional>
 #include <map>

@@ -1,4 +1,4 @@
-// The gate is a process beside the daemon that alone reads the machine's key (docs/admin/security.md). Workers are
+// The gate is a process beside the daemon that alone reads the machine's key (docs/internals/security.md). Workers are
 // forks of the daemon, so the daemon must not know it. The gate makes the TLS handshakes, and hands back only the
 // connections of members.
 #pragma once

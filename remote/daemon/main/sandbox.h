@@ -1,5 +1,7 @@
 // The place where a job's guests live on this node: user, pid, mount, network, ipc, uts and cgroup namespaces of its
 // own, an empty read-only root, no capabilities but one, no descriptors but what the worker needs. Needs no privilege.
+// The worker has no seccomp filter. Guests are forked from it and would inherit one, which would block calls before they
+// could be forwarded. A filter that yields to the guests' notifications could be bypassed by a child with its own listener.
 #pragma once
 #include "protocol/base/child_process.h"
 

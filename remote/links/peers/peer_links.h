@@ -1,4 +1,4 @@
-// Opens a worker's links to workers on other nodes (docs/admin/security.md, "Links between nodes"). It owns the
+// Opens a worker's links to workers on other nodes (docs/internals/security.md, "Links between nodes"). It owns the
 // connections that have not yet proved their ticket, and must outlive the links.
 #pragma once
 #include <list>

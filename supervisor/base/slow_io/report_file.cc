@@ -4,10 +4,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <array>
 #include <filesystem>
 #include <sstream>
 
 #include "protocol/base/text.h"
+#include "protocol/base/words.h"
 
 namespace omx {
 namespace {
@@ -70,6 +73,12 @@ Status check_output(std::string_view option, const std::optional<std::string>& w
         fmt::format("{0} would overwrite {1}, which is not a report of an earlier run; name another file with "
                     "{0}=FILE, or remove that one",
                     option, printable(*where)));
+}
+
+bool names_other_picture_format(const std::string& path) {
+    constexpr std::array kEndings{".png", ".jpg",  ".jpeg", ".gif", ".webp", ".avif", ".bmp",
+                                  ".tif", ".tiff", ".pdf",  ".ps",  ".eps",  ".svgz"};
+    return std::ranges::contains(kEndings, lower_case(std::filesystem::path(path).extension().native()));
 }
 
 Result<UniqueFd> open_output(const std::optional<std::string>& where) {

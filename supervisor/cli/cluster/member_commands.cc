@@ -1,8 +1,14 @@
 #include "supervisor/cli/cluster/member_commands.h"
 
 #include "protocol/base/stderr.h"
+#include "supervisor/cli/cluster/wait_notices.h"
 
 namespace omx {
+
+void for_each_member(const std::vector<Admission>& members, const std::function<void(size_t)>& work) {
+    WaitNotices notices;
+    for_each_at_once(members.size(), [&](size_t i) { notices.await(members[i].name, [&] { work(i); }); });
+}
 
 void say_now(const std::string& line) {
     fmt::print("{}\n", line);

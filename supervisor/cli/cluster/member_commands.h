@@ -30,6 +30,9 @@ Result<std::vector<OrderOutcome>> order_members(const NodeChoice&, const AdminOr
 // The answer to AdminOrder::kGuests.
 Status print_guest_records();
 
+// Works on all members at once, and says which of them take long.
+void for_each_member(const std::vector<Admission>&, const std::function<void(size_t)>& work);
+
 void say_now(const std::string& line);
 // It leaves out a line that repeats the one before.
 OnProgress progress_of(const std::string& machine);

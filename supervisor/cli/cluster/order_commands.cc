@@ -85,8 +85,8 @@ Result<std::vector<OrderOutcome>> order_members(const NodeChoice& where, const A
     const auto admin = OMX_VALUE(ClusterAdmin::open(store));
     const auto members = OMX_VALUE(admin.select(where.all ? std::vector<std::string>() : std::vector{where.node}));
     std::vector<OrderOutcome> outcomes(members.size());
-    for_each_at_once(members.size(),
-                     [&](size_t i) { outcomes[i] = {members[i].name, output_of_order(admin, members[i], order)}; });
+    for_each_member(members,
+                    [&](size_t i) { outcomes[i] = {members[i].name, output_of_order(admin, members[i], order)}; });
     for (const auto& [member, output] : outcomes)
         if (!output && !output.error().what.empty()) print_to_stderr("omxsup: {}\n", output.error().what);
     return outcomes;

@@ -5,6 +5,7 @@
 #include "protocol/base/words.h"
 #include "supervisor/base/os/terminal.h"
 #include "supervisor/cli/cluster/member_commands.h"
+#include "supervisor/cli/cluster/wait_notices.h"
 #include "supervisor/cli/members/member_change.h"
 #include "supervisor/cli/members/ssh_dialogue.h"
 
@@ -30,7 +31,9 @@ public:
     Status on_this_machine() {
         auto own = OMX_VALUE(store_.identity());
         const auto& name = own.admission.name;
-        return report(name, change_node(store_, service_, change_, progress_of(name)));
+        Result<std::string> phrase;
+        WaitNotices().await(name, [&] { phrase = change_node(store_, service_, change_, progress_of(name)); });
+        return report(name, phrase);
     }
 
     // Returns those on which it has succeeded. Machines that need a password are tried again, one at a time.
@@ -42,10 +45,14 @@ public:
             if (phrase || may_prompt || phrase.error().code != kLoginFailed)
                 results[index] = report(member.name, phrase);
         };
-        for_each_at_once(members.size(), [&, cannot_prompt = !has_terminal()](size_t i) { attempt(i, cannot_prompt); });
+        for_each_member(members, [&, cannot_prompt = !has_terminal()](size_t i) { attempt(i, cannot_prompt); });
         std::vector<Admission> changed;
         for (size_t index = 0; index < members.size(); index++) {
-            if (!results[index]) attempt(index, true);
+            if (!results[index]) {
+                // Repeated notices would run into ssh's prompt.
+                progress_of(members[index].name)("logging in again, in case it needs a password");
+                attempt(index, true);
+            }
             if (results[index].value_or(fail(""))) changed.push_back(members[index]);
         }
         return changed;

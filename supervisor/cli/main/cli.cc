@@ -7,7 +7,7 @@
 #include "supervisor/base/options/version.h"
 #include <CLI/CLI.hpp>
 #include <algorithm>
-#include <charconv>
+#include <cmath>
 #include <cstdlib>
 #include <deque>
 #include <fmt/core.h>
@@ -57,6 +57,23 @@ void add_size_option(CLI::App& app, const char* name, uint64_t& bytes, const cha
     app.add_option(name, bytes, what)->transform(CLI::Validator(to_bytes, ""))->type_name("SIZE");
 }
 
+struct TimeRange {
+    unsigned least_s = 0, most_days = 1;
+    std::optional<double> bare_unit = 1;
+};
+
+CLI::Option* add_time_option(CLI::App& app, const char* name, auto& seconds, const char* what, TimeRange range = {}) {
+    auto to_seconds = [range](std::string& text) -> std::string {
+        auto time = parse_time(text, range.bare_unit);
+        if (!time || *time < range.least_s || *time > range.most_days * 86400.0)
+            return fmt::format("'{}' is not a time between {}s and {}d{}, such as 90s, 30m or 1.5h", text, range.least_s,
+                               range.most_days, range.bare_unit ? "" : " with its unit");
+        text = std::to_string(*time > 0 ? std::max(std::lround(*time), 1L) : 0);      // 0 has a meaning of its own
+        return "";
+    };
+    return app.add_option(name, seconds, what)->transform(CLI::Validator(to_seconds, ""))->type_name("TIME");
+}
+
 void add_insecure_flag(CLI::App& app, Parsed& p) {
     app.add_flag("--insecure", p.insecure, "Also use another user's node on this machine; it can act in your name");
 }
@@ -76,7 +93,7 @@ void add_lanes_option(CLI::App& app, std::string& lanes) {
 }
 
 void add_patience_option(CLI::App& app, unsigned& seconds) {
-    app.add_option("--patience", seconds)->check(CLI::Range(1, 86400))->group("");                     // likewise
+    add_time_option(app, "--patience", seconds, "", {.least_s = 1})->group("");                        // likewise
 }
 
 void add_recover_option(CLI::App& app, RecoverMode& mode) {
@@ -86,8 +103,7 @@ void add_recover_option(CLI::App& app, RecoverMode& mode) {
 }
 
 void add_grace_option(CLI::App& app, unsigned& seconds) {
-    app.add_option("--grace", seconds, "Join a broken link anew for so long (60); 0: don't")
-        ->check(CLI::Range(0, 86400))->type_name("SECONDS");
+    add_time_option(app, "--grace", seconds, "Try for so long to reconnect a broken link (60s); 0: not at all");
 }
 
 // A number would be taken for a pid.
@@ -105,20 +121,6 @@ void add_name_option(CLI::App& app, std::string& name) {
     app.add_option("--name", name, "A name for `omxsup jobs` and `omxsup cancel`")->check(is_job_name)->type_name("NAME");
 }
 
-// Batch systems read a bare number as minutes and `sleep` as seconds, so the unit is needed.
-std::string to_seconds(std::string& text) {
-    constexpr double kDay = 86400;
-    const std::map<std::string, double> units{{"s", 1}, {"sec", 1}, {"m", 60}, {"min", 60}, {"h", 3600}, {"d", kDay}};
-    double number = 0;
-    std::string_view rest(std::from_chars(text.data(), text.data() + text.size(), number).ptr);
-    auto unit = units.find(lower_case(rest.substr(rest.starts_with(' '))));
-    double seconds = unit == units.end() ? 0 : number * unit->second;
-    if (!(seconds >= 1 && seconds <= 365 * kDay))
-        return fmt::format("'{}' is not a time between 1s and 365d with its unit, such as 90s, 30m or 1.5h", text);
-    text = std::to_string(std::lround(seconds));
-    return "";
-}
-
 void add_secrets_flag(CLI::App& app, bool& includes) {
     app.add_flag("--save-secrets", includes, "Also write locked or non-dumpable memory to the file");
 }
@@ -127,8 +129,9 @@ void add_secrets_flag(CLI::App& app, bool& includes) {
 std::array<CLI::Option*, 2> add_save_options(CLI::App& app, SaveSchedule& saves) {
     auto to = app.add_option("--save-to", saves.file, "Save the job there when it is told to end, as at a shutdown")
                   ->check([](const std::string& file) { return file.empty() ? "give the name of a file" : ""; })->type_name("FILE");
-    auto every = app.add_option("--save-every", saves.every_s, "Also save it so often, such as 30m")
-                     ->transform(CLI::Validator(to_seconds, ""))->type_name("TIME");
+    // Batch systems read a bare number as minutes and `sleep` as seconds, so the unit is needed.
+    auto every = add_time_option(app, "--save-every", saves.every_s, "Also save it so often, such as 30m",
+                                 {.least_s = 1, .most_days = 365, .bare_unit = std::nullopt});
     add_secrets_flag(app, saves.includes_secrets);
     return {to, every};
 }
@@ -252,8 +255,7 @@ void add_node(CLI::App* node, Parsed& p) {
         ->check(CLI::Range(1, 1'000'000).description(""))->type_name("N");
     node->add_option("--metrics", o.metrics, "Serve Prometheus metrics at HOST:PORT")->type_name("ADDR");
     node->add_flag("--log", o.writes_log, "Write the log that `omxsup cluster logs` shows");
-    node->add_option("--orphan-seconds", o.orphan_seconds, "Keep the guests of a silent home for so long (86400)")
-        ->check(CLI::Range(0, 30 * 86400).description(""))->type_name("SECONDS");
+    add_time_option(*node, "--orphan-seconds", o.orphan_seconds, "Keep the guests of a silent home for so long (1d)", {.most_days = 30});
     add_guest_limits(*node, o);
     add_size_option(*node, "--cache-bytes", o.cache_bytes, "File contents kept for later guests");
     add_size_option(*node, "--piece-bytes", o.piece_bytes, "Pieces of big files kept for other processes and nodes (default: a quarter of the memory)");
@@ -277,7 +279,7 @@ void add_doctor(CLI::App* doctor, Parsed& p) {
 void add_syscalls(CLI::App* syscalls, Parsed& p) {
     auto& o = p.add<SyscallsOptions>();
     auto json = syscalls->add_flag("--json", o.json, "Print JSON");
-    syscalls->add_flag("--markdown", o.markdown, "Print docs/reference/syscalls.md")->excludes(json);
+    syscalls->add_flag("--markdown", o.markdown, "Print Markdown")->excludes(json);
 }
 
 void add_node_choice(CLI::App& app, NodeChoice& where, std::string_view verb) {
@@ -335,8 +337,7 @@ void add_restore(CLI::App* restore, Parsed& p) {
 void add_cancel(CLI::App* cancel, Parsed& p) {
     auto& o = p.add<CancelOptions>();
     cancel->add_option("JOB", o.jobs, "Its id, its name, or the pid of `omxsup run`")->required();
-    cancel->add_option("--kill-after", o.kill_after_s, "Send SIGKILL so long after SIGTERM (10); 0: at once")
-        ->check(CLI::Range(0, 86400))->type_name("SECONDS");
+    add_time_option(*cancel, "--kill-after", o.kill_after_s, "Send SIGKILL so long after SIGTERM (10s); 0: at once");
 }
 
 void add_nodes(CLI::App* nodes, Parsed& p) {
@@ -516,9 +517,15 @@ std::string set_nodes(std::vector<std::string> nodes, std::string_view source, R
     for (auto& node : nodes)
         if (auto mistake = mistake_in_node(node); !mistake.empty()) return fmt::format("run: {} {}", source, mistake);
     if (nodes.size() > kMostNodes) return fmt::format("run: a job has {} nodes at most", kMostNodes);
-    for (auto& node : nodes) node = address_of_place(node);
-    run.node = nodes.front();
-    run.more_nodes.assign(nodes.begin() + 1, nodes.end());
+    std::vector<std::string> addresses;
+    for (auto& node : nodes) {
+        auto address = checked_address_of(node);
+        if (address) addresses.push_back(*address);
+        else if (addresses.empty() && &node == &nodes.back()) return address.error().what;
+        else print_to_stderr("omxsup: {} (the job goes on without that node)\n", address.error().what);
+    }
+    run.node = addresses.front();
+    run.more_nodes.assign(addresses.begin() + 1, addresses.end());
     return "";
 }
 
@@ -533,6 +540,7 @@ std::string finish_place(const CLI::App& run, Parsed& p) {
         for (auto& node : p.run.rules.nodes)
             if (auto mistake = mistake_in_node(node); !mistake.empty()) return run.get_name() + ": --nodes " + mistake;
         for (auto& node : p.run.rules.nodes) node = node_name_for(node);
+        for (auto& node : p.run.rules.nodes) warn_if_misspelt(node);
         bool asks_for_balancer = !p.run.rules.nodes.empty() || p.run.task_memory_bytes;
         const char* on = !asks_for_balancer ? std::getenv("OMXSUP_ON") : nullptr;
         p.nodes = split_list(on ? on : "");
@@ -562,7 +570,9 @@ std::string finish_attach(const CLI::App&, Parsed& p) {
     auto nodes = split_list(is_default ? on : job.node);
     if (nodes.size() > 1 && !is_default && !job.node.starts_with("unix:")) return "attach: --to takes one node";
     if (nodes.size() == 1 || (is_default && !nodes.empty())) job.node = nodes.front();
-    job.node = address_of_place(job.node);
+    auto address = checked_address_of(job.node);
+    if (!address) return address.error().what;
+    job.node = *address;
     job.where = p.local_node ? Where::local_node : job.node.empty() ? Where::home : Where::on;
     job.command = {"attach", std::to_string(pid)};
     return "";
@@ -603,6 +613,7 @@ std::string finish_cluster(const CLI::App& cluster, Parsed& p) {
 
 std::string finish_doctor(const CLI::App&, Parsed& p) {
     auto& node = p.chosen<DoctorOptions>().node;
+    warn_if_misspelt(node);
     node = address_of_place(node);
     return "";
 }
@@ -698,13 +709,15 @@ std::string unknown_option(const CLI::App& command) {
     return "";
 }
 
-// `help [COMMAND]` and `version` are other spellings of the flags.
+// `help [COMMAND [VERB]]` and `version` are other spellings of the flags.
 std::vector<const char*> words_of(int argc, char** argv) {
     std::string_view first = argc > 1 ? argv[1] : "", second = argc > 2 ? argv[2] : "";
     if (first == "version" || first == "-v") return {argv[0], "--version"};
     bool asks_for_help = first == "help" || first == "--help" || first == "-h";
     if (!asks_for_help) return {argv, argv + argc};
     bool names_command = first == "help" ? !second.empty() && !second.starts_with('-') && second != "help" : is_command(second);
+    bool has_verbs = second == "cluster" || second == "ctl" || second == "policy";
+    if (has_verbs && argc > 3 && argv[3][0] != '-') return {argv[0], argv[2], argv[3], "--help"};
     return names_command ? std::vector<const char*>{argv[0], argv[2], "--help"} : std::vector<const char*>{argv[0], "--help"};
 }
 

@@ -6,6 +6,7 @@
 #include <atomic>
 #include <thread>
 
+#include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/security/hex.h"
 #include "supervisor/links/node/greeting.h"
@@ -37,6 +38,10 @@ Result<Admission> ClusterAdmin::find(const std::string& which) const {
             return added.contains(each.member);
         });
     if (meant.size() == 1) return meant.front();
+    std::vector<std::string> names(members_.size());
+    std::ranges::transform(members_, names.begin(), [](auto& member) { return lower_case(member.name); });
+    if (auto suggestion = did_you_mean(which, names); meant.empty() && !suggestion.empty())
+        return fail(fmt::format("no member is called '{}'{}", printable(which), printable(suggestion)));
     return fail(fmt::format("{} called '{}'; give a key from `omxsup cluster list`",
                             meant.empty() ? "no member is" : "several members are", printable(which)));
 }
@@ -76,8 +81,8 @@ bool ClusterAdmin::is_down(const Admission& member) const {
 Status ClusterAdmin::order(const Admission& member, const AdminOrder& order, const OnAdminLine& on_line) const {
     auto address = Address::parse(address_of(member));
     if (!address)
-        return fail(fmt::format("{} can't be found, because this machine's node {}", member.name,
-                                heard_.empty() ? "does not run" : "has not heard from it"));
+        return fail(fmt::format("{} can't be found, because this machine's node {}; {}", member.name,
+                                heard_.empty() ? "does not run" : "has not heard from it", kHowToStartMembers));
     auto socket = connect_to(*address, kConnectMs);
     if (!socket) return fail(fmt::format("{}: {}", member.name, socket.error().what));
     bool is_unknown = false;

@@ -2,6 +2,8 @@
 
 #include <set>
 
+#include "protocol/base/stderr.h"
+#include "protocol/base/text.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/security/key_store.h"
@@ -40,6 +42,14 @@ std::string address_of_alias(const std::string& alias, const std::vector<MemberR
     return only_address(members, [&](auto& row) { return added.contains(row.key); });
 }
 
+// The key store also knows members that this machine's node has not heard from since it started.
+std::vector<std::string> known_node_names() {
+    auto stored = KeyStore::of_administrator().names_of_members().value_or(std::set<std::string>());
+    std::vector names(std::from_range, stored);
+    for (const auto& node : nodes_of_cluster().value_or(std::vector<NodeRow>())) names.push_back(lower_case(node.name));
+    return names;
+}
+
 }  // namespace
 
 std::string address_of_place(const std::string& place) {
@@ -52,6 +62,30 @@ std::string address_of_place(const std::string& place) {
     if (found.empty()) found = address_of_alias(place, members);
     if (auto address = Address::parse(usual); found.empty() && address) found = address_on_host(address->host, members);
     return found.empty() ? usual : found;
+}
+
+Result<std::string> checked_address_of(const std::string& place, std::vector<std::string> other_words) {
+    auto address = address_of_place(place);
+    if (address == place || address != with_default_port(place)) return address;
+    auto names = known_node_names();
+    bool is_member = std::ranges::contains(names, lower_case(place));
+    names.append_range(other_words);
+    auto suggestion = did_you_mean(place, names);
+    if (suggestion.empty() || endpoints_of(place, 0)) return address;
+    if (!is_member)
+        return fail(fmt::format("no node or host is called '{}'{}", printable(place), printable(suggestion)));
+    return fail(fmt::format("this machine's node has not heard from {}; {}", printable(place), kHowToStartMembers));
+}
+
+void warn_if_misspelt(const std::string& place) {
+    if (place.find_first_of("*?[") != std::string::npos) return;
+    if (auto address = checked_address_of(place); !address) print_to_stderr("omxsup: {}\n", address.error().what);
+}
+
+bool names_this_machine(const std::string& place) {
+    auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
+    std::erase_if(nodes, [&](auto& node) { return lower_case(node.name) != lower_case(place); });
+    return !place.empty() && nodes.size() == 1 && nodes.front().is_home;
 }
 
 std::string node_name_for(const std::string& word) {

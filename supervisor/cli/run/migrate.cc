@@ -64,8 +64,10 @@ Result<std::string> address_of(const std::string& place) {
     auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
     auto named = std::ranges::find_if(nodes, [&](auto& node) { return node.name == place && (node.unusable.empty() || node.needs_consent); });
     auto unusable = named == nodes.end() ? std::ranges::find(nodes, place, &NodeRow::name) : nodes.end();
+    if (unusable != nodes.end() && unusable->unusable == kNodeHasStopped)
+        return fail(fmt::format("node {} takes no guests now: {}; {}", place, kNodeHasStopped, kHowToStartMembers));
     if (unusable != nodes.end() && !unusable->is_home) return fail(fmt::format("node {} takes no guests now: {}", place, unusable->unusable));
-    if (named == nodes.end() || named->is_home) return address_of_place(place);
+    if (named == nodes.end() || named->is_home) return checked_address_of(place, {"home", "balance"});
     // A daemon on loopback has only its user's nodes, but another user can forge a datagram's sender there.
     auto own = Address::parse(nodes.front().address);
     if (own && own->loopback() && !has_cluster_identity()) OMX_TRY(check_node_is_ours(named->address));
@@ -89,8 +91,9 @@ Result<MovedFrame> move_on_request(const MoveOptions& o, const RunOptions& job) 
     auto daemon = daemon_socket_name();
     bool is_logged = connect_to_daemon(daemon).has_value();
     auto before = is_logged ? standing_in_job(pid) : fail("");
-    auto moved = o.detach ? ask_to_move(pid, Wish::detach) : move_process(pid, o.to, job);
-    MoveEvent event{o.pid, program_of(pid), before ? before->placed.place : "home", o.to, "it was requested by " + job.command.at(0),
+    auto to = names_this_machine(o.to) ? "home" : o.to;
+    auto moved = o.detach ? ask_to_move(pid, Wish::detach) : move_process(pid, to, job);
+    MoveEvent event{o.pid, program_of(pid), before ? before->placed.place : "home", to, "it was requested by " + job.command.at(0),
                     moved ? "" : moved.error().what};
     if (is_logged && (!moved || moved->still_us)) (void)tell_daemon({event}, daemon);
     return moved;
@@ -132,7 +135,8 @@ int run_command(const MoveOptions& o) {
         if (was_interrupted()) raise(SIGINT);
         return kExitOurFailure;
     }
-    say_it_moved(HomePid(o.pid), o.detach ? "let go" : o.to == "home" ? "home" : o.to == "balance" ? "balanced" : "on " + o.to, *moved);
+    bool is_home = o.to == "home" || names_this_machine(o.to);
+    say_it_moved(HomePid(o.pid), o.detach ? "let go" : is_home ? "home" : o.to == "balance" ? "balanced" : "on " + o.to, *moved);
     return 0;
 }
 

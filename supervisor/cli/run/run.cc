@@ -16,6 +16,7 @@
 #include "policy/files/policy_files.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
+#include "protocol/security/key_store.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/cli/run/command.h"
 #include "supervisor/base/options/reasons.h"
@@ -98,9 +99,9 @@ int run_without_node(const RunOptions& o) {
 
 // Empty if the job can be balanced. A process has one tracer, so under strace or gdb the command stays as it is.
 std::string_view why_not_balanced() {
-    if (!connect_to_daemon(daemon_socket_name()))
-        return "this machine has no node in a cluster; make one with `omxsup cluster init`, or name a node with --on";
-    return is_traced() ? "it is traced already" : "";
+    if (connect_to_daemon(daemon_socket_name())) return is_traced() ? "it is traced already" : "";
+    if (KeyStore::of_user().is_member()) return "this machine's node is stopped; start it with `omxsup cluster start`";
+    return "this machine has no node in a cluster; make one with `omxsup cluster init`, or name a node with --on";
 }
 
 int run_without_place(RunOptions o) {
@@ -172,7 +173,10 @@ void pass_on_wide(Steering& steering) {
 Status check_outputs(const RunOptions& o) {
     OMX_TRY(check_output("--stats", o.stats));
     OMX_TRY(check_output("--trace", o.trace));
-    return check_output("--timeline", o.timeline);
+    OMX_TRY(check_output("--timeline", o.timeline));
+    if (o.timeline && names_other_picture_format(*o.timeline))
+        complain(fmt::format("--timeline writes only SVG, so {} will hold SVG; give it the ending .svg", printable(*o.timeline)), 0);
+    return {};
 }
 
 // Returns the claim to the file. The supervisor has another working directory.

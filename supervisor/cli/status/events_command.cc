@@ -1,5 +1,6 @@
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/json.h"
+#include "protocol/base/text.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/cli/run/commands.h"
@@ -42,7 +43,7 @@ Status print(const DaemonMessage& message, bool as_json) {
     std::string text;
     if (const auto* list = std::get_if<EventList>(&message.body))
         for (const auto& event : list->events)
-            text.append(as_json ? event_json(event).line() : text_line(event)).push_back('\n');
+            text.append(as_json ? event_json(event).line() : printable(text_line(event))).push_back('\n');
     return write_text(STDOUT_FILENO, text, "can't write to standard output");
 }
 

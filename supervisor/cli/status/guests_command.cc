@@ -2,6 +2,7 @@
 
 #include "protocol/base/json.h"
 #include "protocol/base/stderr.h"
+#include "protocol/base/text.h"
 #include "protocol/base/words.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/security/hex.h"
@@ -40,8 +41,8 @@ void print_guests(const std::vector<HostedGuest>& guests, const PsOptions& optio
     fmt::print("{}    PID  {:<{}}  AT HOME       CPU      MIB  PROGRAM          JOB\n", column("NODE"), "OWNER", owner);
     for (const auto& [node, row] : guests)
         fmt::print("{}{:>7}  {:<{}}  {:>7}  {:>8}  {:>7.1f}  {:<15}  {}\n", column(node), row.pid, row.owner, owner,
-                   row.home_pid, as_clock(row.cpu_ms), static_cast<double>(row.resident_bytes) / (1 << 20), row.program,
-                   row.command);
+                   row.home_pid, as_clock(row.cpu_ms), static_cast<double>(row.resident_bytes) / (1 << 20),
+                   printable(row.program), printable(row.command));
 }
 
 Status list_own_guests(const PsOptions& options) {

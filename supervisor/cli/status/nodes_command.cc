@@ -22,7 +22,8 @@ void print_table(const std::vector<NodeRow>& nodes) {
     fmt::print("{:<{}}  {:<{}}  CPUS  SPEED    LOAD  FREE MIB  GUESTS     AGE  {}\n", "NAME", name, "ADDRESS", address,
                is_mixed ? "VERSION" : fmt::format("(all run version {})", common));
     for (const auto& node : nodes) {
-        auto note = !node.unusable.empty() ? fmt::format("  (unusable: {})", node.unusable)
+        auto remedy = node.unusable == kNodeHasStopped ? "; run `omxsup cluster start`" : "";
+        auto note = !node.unusable.empty() ? fmt::format("  (unusable: {}{})", node.unusable, remedy)
                     : node.is_home         ? "  (this machine)"
                                            : "";
         if (is_mixed)

@@ -3,6 +3,7 @@
 #include "policy/files/policy_files.h"
 #include "protocol/base/descriptor_limit.h"
 #include "protocol/base/stderr.h"
+#include "protocol/base/text.h"
 #include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/status/process_rows.h"
 #include "supervisor/cli/status/protection_text.h"
@@ -30,8 +31,8 @@ void print_table(const PsRows& rows, bool wide) {
         const auto& p = row.placed;
         fmt::print("{:>7}  {}{:<{}}  {:>8}  {:>5}  {:>8}  {:>7.1f}  {:>7}  {}{}{}{}\n", pid.value,
                    extra(row.user, row.state), p.place, place, as_clock(p.since_ms), p.moves, as_clock(p.cpu_ms),
-                   static_cast<double>(p.resident_bytes) / (1 << 20), p.calls_s, p.program,
-                   p.locked ? "  (locked)" : "", p.why.empty() ? "" : fmt::format("  ({})", p.why),
+                   static_cast<double>(p.resident_bytes) / (1 << 20), p.calls_s, printable(p.program),
+                   p.locked ? "  (locked)" : "", p.why.empty() ? "" : fmt::format("  ({})", printable(p.why)),
                    wide ? protection_remarks(row.protection) + job_remark(row) : "");
     }
 }

@@ -114,7 +114,7 @@ std::string TopView::summary() const {
 }
 
 std::string TopView::command_of(const PsRow& row) const {
-    const auto& line = row.command.empty() ? row.placed.program : row.command;
+    const auto line = printable(row.command.empty() ? row.placed.program : row.command);
     return line.substr(line.starts_with('/') ? line.rfind('/', line.find(' ')) + 1 : 0);
 }
 

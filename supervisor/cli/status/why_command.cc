@@ -2,6 +2,7 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/json.h"
+#include "protocol/base/text.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/status/protection_text.h"
@@ -77,8 +78,8 @@ std::string numbers_of(const MoveRow& row) {
 
 void print_text(const Answer& answer) {
     const auto& why = answer.why;
-    fmt::print("{} ({}) is {} {}: {}.\n", answer.pid, answer.program, why.place == "home" ? "at" : "on", why.place,
-               why.reason);
+    fmt::print("{} ({}) is {} {}: {}.\n", answer.pid, printable(answer.program), why.place == "home" ? "at" : "on",
+               why.place, printable(why.reason));
     fmt::print("{}", protection_in_full(answer.standing.placed, answer.standing.protection));
     if (!why.known) return;
     if (!why.group.empty())

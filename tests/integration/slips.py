@@ -1,0 +1,154 @@
+"""What a newcomer mistypes or forgets is understood, or answered with its remedy."""
+import json
+import pathlib
+import shutil
+import subprocess
+
+from context import read_line
+from harness import processes
+from harness.cluster import await_value
+from harness.member import Member
+from one_seat import echo_on, has_survived, two_members
+from whole_cluster import lab
+
+OVERRIDE = "\N{RIGHT-TO-LEFT OVERRIDE}"
+
+
+def expect_refusal(ctx, member, words, text):
+    status, _, err = member.call(*words)
+    ctx.expect(status == 125 and text in err and err.count("\n") == 1, f"{words} has given {status}: {err}")
+
+
+def without_name_service(ctx, *members):
+    """No host has a name then, whatever the network of the machine."""
+    getent = pathlib.Path(ctx.stage.directory, "getent")
+    getent.write_text("#!/bin/sh\nexit 2\n")
+    getent.chmod(0o755)
+    for member in members:
+        member.environment["PATH"] = f"{getent.parent}:{member.environment['PATH']}"
+    return members
+
+
+def place_of(member, job):
+    return next((row["place"] for row in member.json("ps") if row["pid"] == job.pid), "home")
+
+
+def case_this_machines_name_means_home_for_migrate(ctx):
+    head, _ = two_members(ctx)
+    job = echo_on(ctx, head, "far")
+    said = head.omxsup("migrate", job.pid, "HEAD")
+    ctx.expect(" is home" in said and place_of(head, job) == "home", said)
+    ctx.expect(head.json("ps", "--guests") == [], "it is a guest of its own home")
+    has_survived(ctx, job)
+
+
+def case_a_mistyped_node_gets_a_suggestion(ctx):
+    head, _ = without_name_service(ctx, *two_members(ctx))
+    job = echo_on(ctx, head, "far")
+    for words in (("run", "--on", "fra", "true"), ("attach", job.pid, "--to", "fra"), ("migrate", job.pid, "fra"),
+                  ("ctl", "--node", "fra"), ("cluster", "stop", "fra"), ("cluster", "logs", "fra")):
+        expect_refusal(ctx, head, words, "'fra'; did you mean far?")
+    expect_refusal(ctx, head, ("migrate", job.pid, "hmoe"), "did you mean home?")
+    for option, nodes in ("--on", "fra,far"), ("--nodes", "fra"):
+        status, out, err = head.call("run", option, nodes, "echo", "ran")
+        ctx.expect((status, out) == (0, "ran\n") and "did you mean far?" in err, f"with {option}: {status} {err}")
+    ctx.expect("did you mean far?" in head.call("doctor", "fra")[2], "doctor suggests nothing")
+    ctx.expect(head.call("run", "--nodes", "fa?", "true")[2] == "", "a pattern is taken for a slip")
+    has_survived(ctx, job)
+
+
+def case_a_stopped_member_is_answered_with_cluster_start(ctx):
+    head, far = without_name_service(ctx, *two_members(ctx))
+    job = echo_on(ctx, far, "head")
+    far.omxsup("migrate", job.pid, "home")
+    head.stop_node()
+    await_value(lambda: far.omxsup("nodes"), lambda table: "cluster start" in table, "the remedy in the table")
+    for member, words in ((far, ("run", "--on", "head", "true")), (far, ("migrate", job.pid, "head")),
+                          (head, ("ctl", "status")), (head, ("nodes",)), (head, ("ctl", "--node", "far")),
+                          (head, ("run", "--on", "far", "true"))):
+        expect_refusal(ctx, member, words, "omxsup cluster start")
+    has_survived(ctx, job)
+
+
+def case_a_change_of_the_cluster_names_the_machine_that_it_waits_for(ctx):
+    with lab(ctx, "ws1", "ws2") as (head, _, _):
+        name, = (row["name"] for row in head.json("cluster", "list") if row["login"] == "ssh://ws1")
+        head.omxsup("cluster", "stop", "ws1")
+        ssh, gate = pathlib.Path(ctx.stage.directory, "ssh"), pathlib.Path(ctx.stage.directory, "gate")
+        subprocess.run(["mkfifo", "-m", "666", gate], check=True)
+        script = ssh.read_text()
+        ssh.write_text(script.replace("\n", f'\n[[ "$*" != *ws1* ]] || read -r <{gate}\n', 1))
+        command = ctx.stage.start(head.words("cluster", "start"), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
+                                  stderr=subprocess.PIPE)
+        await_value(lambda: read_line(command.stderr.fileno(), ctx.stage.timeout_s).strip(),
+                    f"omxsup: waiting for {name}".encode().__eq__, "a notice of that machine alone")
+        gate.write_text("\n")
+        ctx.expect(command.wait(ctx.stage.timeout_s) == 0, "the command has failed")
+        ssh.write_text(script)
+
+
+def case_options_take_a_time_with_or_without_its_unit(ctx):
+    head = Member(ctx.stage, "head")
+    for time in "5", "5s", "5m", "1.5h":
+        head.omxsup("run", "--grace", time, "true")
+        expect_refusal(ctx, head, ("cancel", "--kill-after", time, "nothing"), "no job is called")
+    for words in (("run", "--grace", "25h", "true"), ("cancel", "--kill-after", "5ms", "x"),
+                  ("node", "--orphan-seconds", "31d"), ("run", "--save-to", "f", "--save-every", "5", "true")):
+        expect_refusal(ctx, head, words, "is not a time between")
+    head.found()
+    far = Member(ctx.stage, "far")
+    far.start_node("--orphan-seconds=1.5h", "--join", head.node.address, "--token", head.omxsup("cluster", "token"))
+    ctx.expect("--orphan-seconds=5400\n" in (far.keys / "options").read_text(), "it is not stored in seconds")
+
+
+def case_help_describes_a_verb_of_a_command(ctx):
+    head = Member(ctx.stage, "head")
+    ctx.expect("--end-guests" in head.omxsup("help", "cluster", "stop"), "it lacks the options of `cluster stop`")
+    for words in ("policy", "explain"), ("ctl", "expel"):
+        ctx.expect(f"Usage: omxsup {' '.join(words)}" in head.omxsup("help", *words), f"{words} are not described")
+    ctx.expect("Usage: omxsup run" in head.omxsup("help", "run", "false"), "the word after `run` counts")
+
+
+def case_expellers_in_a_users_policy_are_reported(ctx):
+    head = Member(ctx.stage, "head")
+    head.keys.mkdir(0o700)
+    own, draft = head.keys / "policy.toml", head.directory / "draft.toml"
+    for path in own, draft:
+        path.write_text('[node]\nexpellers = ["root"]\n')
+    for path in head.keys, own:
+        ctx.stage.user.give(path)
+    for file in (), (own,):
+        status, _, err = head.call("policy", "check", *file)
+        ctx.expect(status == 1 and "line 2" in err and "administrator's policy" in err, f"{status}: {err}")
+    head.omxsup("policy", "check", draft)
+
+
+def case_a_timeline_with_the_ending_of_another_format_is_explained(ctx):
+    head = Member(ctx.stage, "head")
+    for name, warns in ("x.PNG", True), ("x.svg", False):
+        status, _, err = head.call("run", "--timeline", head.directory / name, "true")
+        ctx.expect(status == 0 and ("writes only SVG" in err) == warns, f"for {name}: {status} {err}")
+
+
+def case_no_view_shows_a_control_of_direction(ctx):
+    head, far = two_members(ctx)
+    program = head.directory / f"ca{OVERRIDE}t"
+    shutil.copy(shutil.which("cat"), program)
+    job = ctx.stage.start(head.words("run", "--summary", "--", program), stdin=subprocess.PIPE, stderr=subprocess.PIPE)
+    await_value(lambda: head.omxsup("ps"), lambda table: "ca???t" in table, "the program")
+    said = head.omxsup("migrate", job.pid, "far") + head.omxsup("checkpoint", job.pid)
+    for words in (("ps",), ("ps", "--long"), ("ps", "--guests", "--all"), ("top", "--once"), ("why", job.pid),
+                  ("events",), ("jobs",), ("jobs", job.pid)):
+        said += head.omxsup(*words) + head.omxsup(*words, "--json")
+    said += far.omxsup("ps", "--guests") + far.node.log()
+    processes.kill_all([far.node.process.pid, *processes.descendants(far.node.process.pid)])
+    ctx.stage.forget(far.node)
+    said += read_line(job.stderr.fileno(), ctx.stage.timeout_s).decode()
+    said += job.communicate(timeout=ctx.stage.timeout_s)[1].decode() + head.omxsup("jobs", "--all")
+    ctx.expect(OVERRIDE not in said, "\n".join(ascii(line) for line in said.splitlines() if OVERRIDE in line))
+    policy = head.keys / "policy.toml"
+    policy.write_text(f'[[program]]\nmatch = ["ca{OVERRIDE}t"]\nleave = false\n')
+    ctx.stage.user.give(policy)
+    shown = head.omxsup("policy", "show", "--json")
+    ctx.expect(OVERRIDE not in shown and OVERRIDE in str(json.loads(shown)["user"]["program"][0][0]["value"][0]), shown)
+    ctx.expect("stays at home" in head.omxsup("policy", "explain", program), "its rule does not apply")
