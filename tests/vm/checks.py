@@ -48,10 +48,17 @@ def check_the_machines_are_what_labs_have(lab):
 def check_the_tutorial(lab):
     blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/guide/tutorial.md").read_text(), re.S)
     script = re.sub(r"\bthere\b", "vm2", "".join(blocks))
-    script = script.replace("pid=$(", "until omxsup ps | grep -q ' vm2 '; do sleep 1; done\npid=$(", 1)
-    said = lab.here.run(lab.account(), script + 'wait $!; echo "the job gave $?"')
-    for line in "^vm1$", "^Added vm2 .* user service", r"^\d+ is home", r"^Removed vm2 with key \w+\. ", "gave 0$":
-        expect(re.search(line, said, re.M), f"no line matches {line}:\n{said}")
+    # An emulated machine may need longer than the tutorial's pause.
+    script = script.replace("sleep 5\n", "until omxsup ps | grep -q ' vm2 '; do sleep 1; done\n", 1)
+    user = lab.account()
+    for _ in range(2):
+        said = lab.here.run(user, script)
+        for line in ("^vm1$", "^Added vm2 .* user service", r"^\d+ is on vm2", r"^\d+ is home", r"^vm2 is stopped\.",
+                     r"\(spin\) is cancelled", r"^The cluster is destroyed\."):
+            expect(re.search(line, said, re.M), f"no line matches {line}:\n{said}")
+        for machine in lab.machines:
+            await_value(lambda machine=machine: machine.call("root", f"pgrep -u {user} 'omxsup|awk'").stdout,
+                        lambda pids: not pids, "the end of all that the tutorial has started")
 
 
 def check_signals_on_both_kernels(lab):
