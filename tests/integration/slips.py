@@ -120,7 +120,11 @@ def case_expellers_in_a_users_policy_are_reported(ctx):
     for file in (), (own,):
         status, _, err = head.call("policy", "check", *file)
         ctx.expect(status == 1 and "line 2" in err and "administrator's policy" in err, f"{status}: {err}")
-    head.omxsup("policy", "check", draft)
+    ctx.expect(head.call("policy", "check", draft)[::2] == (0, ""), "a draft of the administrator's is blamed")
+    for path, text in (own, "administrator's policy"), (draft, '"ann, bob" is no user'):
+        path.write_text('[node]\nexpellers = ["ann, bob"]\n')
+        status, _, err = head.call("policy", "check", path)
+        ctx.expect(status == 0 and text in err, f"with no user of this machine: {status} {err}")
 
 
 def case_a_timeline_with_the_ending_of_another_format_is_explained(ctx):

@@ -5,7 +5,6 @@
 #include <fstream>
 #include <sstream>
 
-#include "policy/files/accounts.h"
 #include "policy/files/home_paths.h"
 #include "policy/rules/keys.h"
 #include "protocol/base/json.h"
@@ -14,6 +13,7 @@
 #include "protocol/cluster/system_service.h"
 #include "remote/daemon/admin/node_config.h"
 #include "remote/daemon/main/start_conditions.h"
+#include "supervisor/cli/doctor/expellers_check.h"
 #include "supervisor/cli/run/commands.h"
 #include "supervisor/programs/policy/ineffective_settings.h"
 #include "supervisor/programs/policy/landlock.h"
@@ -83,6 +83,7 @@ int check(const LoadedPolicy& loaded) {
     auto problems = problems_of(loaded);
     for (const auto& line : problems) print_to_stderr("omxsup: {}\n", line);
     if (!problems.empty()) return 1;
+    for (const auto& line : check_expellers(loaded).warnings) print_to_stderr("omxsup: {}\n", line);
     say_if_none(loaded);
     for (const auto& file : loaded.files) fmt::print("{}: ok\n", file);
     return 0;
@@ -148,35 +149,12 @@ Status check_denials(const PolicySection& rule) {
     return {};
 }
 
-// Any other file that is checked may be a draft of the administrator's.
-bool is_users_policy(const std::string& path) {
-    std::error_code missing;
-    return fs::equivalent(path, user_policy_path(), missing);
-}
-
-std::vector<std::string> ineffective_expellers(const LoadedPolicy& loaded) {
-    std::vector<std::string> problems;
-    auto note = [&](const PolicySetting& setting, const std::string& what) {
-        problems.push_back(fmt::format("{}, column {}: {}", setting.origin(), setting.column, printable(what)));
-    };
-    if (const auto* own = loaded.policy.user.node.find("expellers"); own && is_users_policy(loaded.user_path))
-        note(*own, "expellers counts only in the administrator's policy; move it to /etc/omxsup/policy.toml");
-    if (const auto* setting = loaded.policy.admin.node.find("expellers")) {
-        auto users = Accounts::users();
-        for (const auto& name : setting->words)
-            if (name.find_first_of("*?[") == std::string::npos && !users.id_of(name))
-                note(*setting, fmt::format(R"("{}" is no user of this machine: give a list of names or uids{})", name,
-                                           did_you_mean(name, users.names())));
-    }
-    return problems;
-}
-
 }  // namespace
 
 std::vector<std::string> problems_of(const LoadedPolicy& loaded) {
     if (!loaded.mistake.empty()) return {loaded.mistake};
     auto problems = ineffective_settings(loaded.policy);
-    problems.append_range(ineffective_expellers(loaded));
+    problems.append_range(check_expellers(loaded).problems);
     for (const auto* layer : loaded.policy.layers())
         for (const auto& rule : layer->programs)
             if (auto works = check_denials(rule); !works) problems.push_back(works.error().what);

@@ -238,9 +238,9 @@ void add_node(CLI::App* node, Parsed& p) {
     node->add_option("--listen", o.listen, "HOST[:PORT] or unix:PATH (default: all interfaces with a key or --insecure, else loopback)")
         ->type_name("ADDR");
     node->add_option("--join", o.join, "Join the cluster that these nodes are in")
-        ->allow_extra_args(false)->type_name("HOST[:PORT],...");
-    node->add_option("--export", o.exports, "Offer this directory to `omxsup mount`")
-        ->allow_extra_args(false)->type_name("NAME=PATH[:ro][:allow=USER@HOST,...]");
+        ->allow_extra_args(false)->type_name("ADDR[,ADDR...]");
+    node->add_option("--export", o.exports, "Offer this directory to `omxsup mount`; :ro and :allow=USER@HOST,... may follow")
+        ->allow_extra_args(false)->type_name("NAME=PATH");
     auto token = node->add_option("--token", o.token, "Be admitted by this line from `omxsup cluster token`")->type_name("TOKEN");
     node->add_flag("--discover", o.discover, "Find the cluster on the local network by multicast");
     node->add_option("--cpus", o.cpus, "Lend only these CPUs, as in 0-3,8")->type_name("LIST");
