@@ -64,7 +64,7 @@ def expect_restored(saves, expression, wanted, err=MAY_HAVE_RUN_ON):
 def case_periodic_saves_write_only_what_has_changed(ctx):
     saves = Saves(ctx)
     job = saving_job(saves, "data = os.urandom(32 << 20); count = 1", OFTEN)
-    await_value(lambda: header_of(saves) and saves.file.stat().st_size > 32 << 20, bool, "a save with the data")
+    await_save_of_the_present(saves)
     first, inode = saves.file.read_bytes(), saves.file.stat().st_ino
     saves.answers(job, "(count := 2)", 2)
     digest = saves.ask(job, "hash(data)")

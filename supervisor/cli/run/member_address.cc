@@ -85,7 +85,8 @@ void warn_if_misspelt(const std::string& place) {
 bool names_this_machine(const std::string& place) {
     auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
     std::erase_if(nodes, [&](auto& node) { return lower_case(node.name) != lower_case(place); });
-    return !place.empty() && nodes.size() == 1 && nodes.front().is_home;
+    if (place.empty() || nodes.size() != 1 || !nodes.front().is_home) return false;
+    return std::ranges::any_of(known_node_names(), [&](auto& name) { return name != lower_case(place); });
 }
 
 std::string node_name_for(const std::string& word) {
