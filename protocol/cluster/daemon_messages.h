@@ -65,7 +65,8 @@ struct MoveOutcome {
 struct NodesQuery {};
 
 constexpr const char* kNodeHasStopped = "it has been stopped";
-constexpr const char* kHowToStartMembers = "`omxsup cluster start` starts a stopped member";
+constexpr const char* kHowToStartMembers =
+    "to start a stopped member, run `omxsup cluster start` on it or where the cluster key is";
 constexpr const char* kNodeIsRemoved = "it has been removed from the cluster; run `omxsup cluster leave` on it";
 
 struct NodeRow {

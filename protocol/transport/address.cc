@@ -61,7 +61,7 @@ std::string connect_error(const Address& address, int code) {
         case ECONNREFUSED:
         case ENOENT:
             return fmt::format("nobody listens on {}: {}start `omxsup node` there, or check the address", text,
-                               address.is_unix ? "" : "run `omxsup cluster start` if it is a member; otherwise ");
+                               address.is_unix ? "" : "run `omxsup cluster start` on it if it is a member; otherwise ");
         case ETIMEDOUT:
             return fmt::format("{} does not answer: is the machine up, and does a firewall let port {} through?", text,
                                address.port);

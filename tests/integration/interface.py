@@ -53,7 +53,7 @@ FLAGS = {
 CLUSTER_FLAGS = {
     "init": "--name --listen --no-start", "add": "--restart --force --submit-only", "upgrade": "", "start": "",
     "stop": "--end-guests", "logs": "-f --follow", "token": "--name --submit-only", "list": "--json",
-    "remove": "--drain --force", "leave": "--force", "destroy": "--force --end-guests",
+    "remove": "--drain --force", "leave": "--force --end-guests", "destroy": "--force --end-guests",
 }
 # These are not in --help, but docs/admin/kernels.md and docs/internals/debugging.md name them.
 FALLBACKS = ("procmap-query,sync-wake-up,waitid,cache,userfaultfd,big-pages,lent-memory,write-tracking,precopy,rooms,"

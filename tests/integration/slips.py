@@ -9,7 +9,8 @@ from harness import processes
 from harness.cluster import await_value
 from harness.member import Member
 from one_seat import echo_on, has_survived, two_members
-from whole_cluster import lab
+from ssh_nodes import start_echo
+from whole_cluster import asleep, lab
 
 OVERRIDE = "\N{RIGHT-TO-LEFT OVERRIDE}"
 
@@ -67,6 +68,23 @@ def case_a_stopped_member_is_answered_with_cluster_start(ctx):
                           (head, ("ctl", "status")), (head, ("nodes",)), (head, ("ctl", "--node", "far")),
                           (head, ("run", "--on", "far", "true"))):
         expect_refusal(ctx, member, words, "omxsup cluster start")
+    has_survived(ctx, job)
+
+
+def case_nodes_names_a_member_that_has_stopped_long_ago(ctx):
+    head, far = two_members(ctx)
+    ctx.expect(head.call("nodes")[2] == "", "a member is missed although all run")
+    far.stop_node()
+    await_value(lambda: head.call("nodes")[2], lambda err: "from far; `omxsup cluster start`" in err, "the remedy")
+
+
+def case_leaving_ends_the_guest_of_a_sleeping_home_only_with_consent(ctx):
+    head, far = two_members(ctx)
+    job = echo_on(ctx, head, "far", "--grace=0")
+    ctx.stage.timeout_s *= 2  # The command first waits for the guest.
+    with asleep(job):
+        status, _, err = far.call("cluster", "leave")
+    ctx.expect(status == 125 and "1 of head" in err and far.json("cluster", "list"), f"{status}: {err}")
     has_survived(ctx, job)
 
 
@@ -132,6 +150,17 @@ def case_a_timeline_with_the_ending_of_another_format_is_explained(ctx):
     for name, warns in ("x.PNG", True), ("x.svg", False):
         status, _, err = head.call("run", "--timeline", head.directory / name, "true")
         ctx.expect(status == 0 and ("writes only SVG" in err) == warns, f"for {name}: {status} {err}")
+
+
+def case_the_record_of_a_job_keeps_the_path_of_its_save(ctx):
+    head = Member(ctx.stage, "head")
+    file = str(head.directory / f"a{OVERRIDE}b.omx")
+    job = start_echo(ctx, head.words("run", "--name=kept", "--save-to", file))[0]
+    job.terminate()
+    job.wait(ctx.stage.timeout_s)
+    await_value(lambda: head.json("jobs", "kept").get("save_file"), lambda path: path == file, "the record")
+    ctx.expect("a???b.omx" in head.omxsup("jobs", "kept"), "the text has the control")
+    ctx.expect("no?[msuch" in head.call("run", "no\x1b[msuch")[2], "a missing command is echoed as it is")
 
 
 def case_no_view_shows_a_control_of_direction(ctx):

@@ -33,8 +33,8 @@ Status init(const KeyStore& store, const ClusterOptions& o) {
     auto runs = admission ? start_first_node(store, o) : std::unexpected(admission.error());
     if (!runs && !had_key) std::ignore = store.remove_all();
     if (!runs) return std::unexpected(runs.error());
-    fmt::print("Made a cluster with {} as its first member. Back up {}.\n", admission->name,
-               printable((store.directory() / "cluster.key").string()));
+    fmt::print("Made a cluster with {} as its first member. Back up {}, which has the cluster key.\n", admission->name,
+               printable(store.directory().string()));
     if (leaves_service)
         fmt::print(
             "Your jobs now use it instead of this machine's system service; `omxsup cluster leave --force` undoes "
@@ -97,10 +97,8 @@ Status leave(const KeyStore& store, const ClusterOptions& o) {
     if (store.has_cluster_key() && !o.force)
         return fail(
             "the cluster key is here, and without it no member can be added or removed; add --force to delete it");
-    if (node_is_running() && isatty(STDERR_FILENO))
-        print_to_stderr("omxsup: stopping the node; its guests go home first\n");
-    OMX_TRY(stop_node_service(o.service()));
-    OMX_TRY(delete_keys(store, o.service()));
+    NodeChange change{NodeChange::Action::leave, o.end_guests ? StuckGuests::end : StuckGuests::keep};
+    OMX_TRY(change_node(store, o.service(), change, progress_of(machine_name())));
     fmt::print("This machine has left the cluster, and its keys are deleted.\n");
     return {};
 }

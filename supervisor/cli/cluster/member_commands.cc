@@ -2,6 +2,7 @@
 
 #include "protocol/base/stderr.h"
 #include "supervisor/cli/cluster/wait_notices.h"
+#include "supervisor/cli/service/node_change.h"
 
 namespace omx {
 
@@ -17,6 +18,7 @@ void say_now(const std::string& line) {
 
 OnProgress progress_of(const std::string& machine) {
     return [name = printable(machine), last = std::make_shared<std::string>()](const std::string& line) {
+        if (line == kKeysAreDeleted) return;  // The outcome says so.
         if (std::exchange(*last, line) != line) print_to_stderr("omxsup: {}: {}\n", name, line);
     };
 }

@@ -185,7 +185,7 @@ std::vector<Line> examine(const DoctorOptions& options) {
     if (options.node.empty()) return lines;
     auto address = open_tunnel(options.node, kPatienceSeconds);
     auto node = address ? try_node(*address) : std::unexpected(address.error());
-    std::string remedy = "omxsup node --listen ADDR on that machine, as the same user";
+    std::string remedy = "on that machine, `omxsup cluster start` if it is a member, or else omxsup node --listen ADDR as the same user";
     if (is_ssh_place(options.node))
         remedy = address ? "run `omxsup doctor` on that machine" : fmt::format("make `ssh {} true` work first", printable(options.node));
     if (!node) lines.push_back({"node", missing(node.error().what, remedy)});

@@ -110,7 +110,7 @@ std::string job_in_full(const ShownJob& shown) {
     add("State", fmt::format("{} {} {}{}", job.state, now ? "for" : "after",
                              as_duration(static_cast<double>(job.elapsed_ms) / 1000),
                              job.wait_status ? fmt::format(" ({})", end_of_command(*job.wait_status)) : ""));
-    if (!job.save_file.empty()) add("Save file", job.save_file);
+    if (!job.save_file.empty()) add("Save file", printable(job.save_file));
     if (now) {
         add("Now", fmt::format("{} running, {} waiting, {:.1f} CPUs in use on {}", count_of_processes(now->running),
                                now->waiting, now->cpus, fmt::join(now->places, ", ")));

@@ -64,7 +64,8 @@ Status serve_ssh_change(ServiceKind kind) {
         return fail("the omxsup that is installed there does not understand the request");
     const auto store = OMX_VALUE(open_keys(kind));
     auto own = store.identity();
-    if (!own || own->admission.member != request->member) return fail("that account does not have the member's key");
+    if (!own || own->admission.member != request->member)
+        return fail("that account does not have the member's key; if it has left, run `omxsup cluster remove` for it");
     auto phrase = OMX_VALUE(change_node(store, kind, request->change, tell_progress_by_ssh));
     say_to_tunnel(phrase);
     return {};

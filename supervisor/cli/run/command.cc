@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "loader/tracing/bare_call.h"
+#include "protocol/base/text.h"
 #include "protocol/base/words.h"
 
 namespace omx {
@@ -31,7 +32,7 @@ bool may_be_elsewhere(int error) {
 
 void Command::give_up(int error) const {
     bool missing = error == ENOENT;
-    const char* parts[] = {"omxsup: ", name_, ": ", missing ? "command not found" : strerrordesc_np(error),
+    const char* parts[] = {"omxsup: ", name_.c_str(), ": ", missing ? "command not found" : strerrordesc_np(error),
                            hint_.c_str(), "\n"};
     iovec line[std::size(parts)];
     for (size_t i = 0; i < std::size(parts); i++) line[i] = {const_cast<char*>(parts[i]), strlen(parts[i])};
@@ -39,8 +40,8 @@ void Command::give_up(int error) const {
     for (;;) bare_call(SYS_exit_group, missing ? kExitNotFound : kExitCannotExecute);
 }
 
-Command::Command(const std::vector<std::string>& words, std::string hint)
-    : name_(words.at(0).c_str()), hint_(std::move(hint)), places_(places_of(words[0])) {
+Command::Command(const std::vector<std::string>& words, const std::string& hint)
+    : name_(printable(words.at(0))), hint_(printable(hint)), places_(places_of(words[0])) {
     words_.push_back(const_cast<char*>("/bin/sh"));
     for (auto& word : words) words_.push_back(const_cast<char*>(word.c_str()));
     words_.push_back(nullptr);
@@ -54,7 +55,7 @@ int Command::try_at(const std::string& place) {
 }
 
 void Command::become() {
-    if (strchr(name_, '/')) give_up(try_at(places_[0]));
+    if (strchr(name_.c_str(), '/')) give_up(try_at(places_[0]));
     int error = ENOENT;
     for (auto& place : places_) {
         int failed = try_at(place);

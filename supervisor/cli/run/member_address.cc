@@ -42,10 +42,13 @@ std::string address_of_alias(const std::string& alias, const std::vector<MemberR
     return only_address(members, [&](auto& row) { return added.contains(row.key); });
 }
 
-// The key store also knows members that this machine's node has not heard from since it started.
+// They include members that this machine's node has not heard from since it started.
+std::set<std::string> stored_member_names() {
+    return KeyStore::of_administrator().names_of_members().value_or(std::set<std::string>());
+}
+
 std::vector<std::string> known_node_names() {
-    auto stored = KeyStore::of_administrator().names_of_members().value_or(std::set<std::string>());
-    std::vector names(std::from_range, stored);
+    std::vector names(std::from_range, stored_member_names());
     for (const auto& node : nodes_of_cluster().value_or(std::vector<NodeRow>())) names.push_back(lower_case(node.name));
     return names;
 }
@@ -68,10 +71,11 @@ Result<std::string> checked_address_of(const std::string& place, std::vector<std
     auto address = address_of_place(place);
     if (address == place || address != with_default_port(place)) return address;
     auto names = known_node_names();
-    bool is_member = std::ranges::contains(names, lower_case(place));
+    bool is_member = std::ranges::contains(names, lower_case(place)) ||
+                     !KeyStore::of_administrator().members_added_as(place).empty();
     names.append_range(other_words);
     auto suggestion = did_you_mean(place, names);
-    if (suggestion.empty() || endpoints_of(place, 0)) return address;
+    if ((!is_member && suggestion.empty()) || endpoints_of(place, 0)) return address;
     if (!is_member)
         return fail(fmt::format("no node or host is called '{}'{}", printable(place), printable(suggestion)));
     return fail(fmt::format("this machine's node has not heard from {}; {}", printable(place), kHowToStartMembers));
@@ -84,9 +88,9 @@ void warn_if_misspelt(const std::string& place) {
 
 bool names_this_machine(const std::string& place) {
     auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
-    std::erase_if(nodes, [&](auto& node) { return lower_case(node.name) != lower_case(place); });
+    auto others = std::erase_if(nodes, [&](auto& node) { return lower_case(node.name) != lower_case(place); });
     if (place.empty() || nodes.size() != 1 || !nodes.front().is_home) return false;
-    return std::ranges::any_of(known_node_names(), [&](auto& name) { return name != lower_case(place); });
+    return others > 0 || stored_member_names().size() > 1;
 }
 
 std::string node_name_for(const std::string& word) {

@@ -15,6 +15,7 @@
 #include "loader/os/task_status.h"
 #include "policy/files/policy_files.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "protocol/cluster/system_service.h"
 #include "protocol/base/stderr.h"
 #include "protocol/security/key_store.h"
 #include "protocol/transport/tunnel_address.h"
@@ -100,6 +101,7 @@ int run_without_node(const RunOptions& o) {
 // Empty if the job can be balanced. A process has one tracer, so under strace or gdb the command stays as it is.
 std::string_view why_not_balanced() {
     if (connect_to_daemon(daemon_socket_name())) return is_traced() ? "it is traced already" : "";
+    if (system_service_in_use()) return "the system service is stopped; root starts it with `omxsup cluster start --system`";
     if (KeyStore::of_user().is_member()) return "this machine's node is stopped; start it with `omxsup cluster start`";
     return "this machine has no node in a cluster; make one with `omxsup cluster init`, or name a node with --on";
 }

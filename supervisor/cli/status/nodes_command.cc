@@ -1,9 +1,13 @@
+#include <fmt/ranges.h>
+
 #include <algorithm>
 
 #include "loader/os/scheduling.h"
 #include "policy/files/policy_files.h"
 #include "protocol/base/json.h"
+#include "protocol/base/stderr.h"
 #include "protocol/cluster/daemon_socket.h"
+#include "supervisor/cli/members/cluster_admin.h"
 #include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/service/node_trial.h"
 
@@ -22,7 +26,7 @@ void print_table(const std::vector<NodeRow>& nodes) {
     fmt::print("{:<{}}  {:<{}}  CPUS  SPEED    LOAD  FREE MIB  GUESTS     AGE  {}\n", "NAME", name, "ADDRESS", address,
                is_mixed ? "VERSION" : fmt::format("(all run version {})", common));
     for (const auto& node : nodes) {
-        auto remedy = node.unusable == kNodeHasStopped ? "; run `omxsup cluster start`" : "";
+        auto remedy = node.unusable == kNodeHasStopped ? "; run `omxsup cluster start` on it" : "";
         auto note = !node.unusable.empty() ? fmt::format("  (unusable: {}{})", node.unusable, remedy)
                     : node.is_home         ? "  (this machine)"
                                            : "";
@@ -33,6 +37,21 @@ void print_table(const std::vector<NodeRow>& nodes) {
                    node.address, address, node.cpus, node.speed, node.load, node.free_mib, node.guests, node.age_s,
                    note);
     }
+}
+
+// A daemon soon forgets a node that has stopped, but the holder of the cluster key knows all members.
+void name_silent_members(const std::vector<NodeRow>& nodes) {
+    auto admin = ClusterAdmin::open(KeyStore::of_administrator());
+    if (!admin) return;
+    std::vector<std::string> silent;
+    for (const auto& member : admin->members())
+        if (!admin->is_this_machine(member) &&
+            !std::ranges::contains(nodes, admin->address_of(member), &NodeRow::address))
+            silent.push_back(member.name);
+    if (silent.empty()) return;
+    std::fflush(stdout);
+    print_to_stderr("omxsup: nothing is heard from {}; `omxsup cluster start` starts stopped members\n",
+                    fmt::join(silent, ", "));
 }
 
 // Without a cluster it is this machine's number, since an empty answer would make `make -j` unlimited.
@@ -83,6 +102,7 @@ Status run_command(const NodesOptions& options) {
     mark_unreachable(*nodes);
     sort_nodes(*nodes);
     options.json ? fmt::print("{}", json_of(*nodes).lines()) : print_table(*nodes);
+    if (!options.json) name_silent_members(*nodes);
     return {};
 }
 

@@ -39,7 +39,11 @@ auto numbers_of(auto& job) {
 // A later release may add keys without a new version.
 bool read_field(std::string_view key, std::string_view value, JobRecord& job) {
     for (auto [name, text] : texts_of(job))
-        if (key == name) return *text = printable(value), true;
+        if (key == name) {
+            // Programs open the save file by this path.
+            *text = printable(value, text == &job.save_file ? BidiControls::keep : BidiControls::replace);
+            return true;
+        }
     for (auto [name, number] : numbers_of(job))
         if (key == name) return read_number(value, *number);
     if (key == "summary") job.summary.push_back(printable(value));
@@ -81,7 +85,7 @@ std::string format_job_record(const JobRecord& job) {
     constexpr size_t kMaxNameBytes = 256, kMaxLineBytes = 2048;
     auto text = fmt::format("{}{}\n", kRecordHead, kRecordVersion);
     auto add = [&](std::string_view key, const std::string& value) {
-        text += fmt::format("{} {}\n", key, printable(value.substr(0, kMaxLineBytes)));
+        text += fmt::format("{} {}\n", key, printable(value.substr(0, kMaxLineBytes), BidiControls::keep));
     };
     for (auto [name, value] : texts_of(job))
         if (!value->empty()) add(name, *value);

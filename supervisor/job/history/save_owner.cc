@@ -38,8 +38,8 @@ JobFate fate_of(const SaveReader& reader, const std::string& path) {
         std::ranges::find(newest_first, reader.job().id, [](const JobRecord& each) { return each.identity.id; });
     if (last == newest_first.end()) return fate;
     bool is_later_run = std::cmp_greater(last->identity.started_ms, reader.job().machine.realtime_ns / 1'000'000);
-    bool has_same_name =
-        std::filesystem::path(last->save_file).filename() == printable(real_path_of(path).filename().string());
+    bool has_same_name = std::filesystem::path(last->save_file).filename() ==
+                         printable(real_path_of(path).filename().string(), BidiControls::keep);
     // A job marks its own file.
     bool marks_itself =
         fate != JobFate::unknown && reader.job().options.saves_itself && (!is_later_run || has_same_name);

@@ -62,6 +62,7 @@ Result<Hello> hello_of_node(const Frame& first, const std::string& address) {
     if (first.type != FrameType::hello) return fail(fmt::format("node {} does not speak our protocol", node));
     auto hello = decode<Hello>(first.body);
     if (!hello) return std::unexpected(hello.error());
+    hello->host = printable(hello->host);
     OMX_TRY(version_with(*hello, fmt::format("node {}", node), "this machine"));
     return hello;
 }
