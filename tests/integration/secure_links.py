@@ -262,8 +262,9 @@ def case_cluster_init_uses_systemd_where_there_is_one(ctx):
     ctx.expect("--force" in here.call("cluster", "leave")[2], "the cluster key is deleted unasked")
     (here.keys / "policy.toml").write_text("")
     here.omxsup("cluster", "leave", "--force")
+    ctx.expect(here.call("ctl")[0] == 125, "the node still runs")
     ctx.expect(os.listdir(here.keys) == ["policy.toml"] and not unit.exists(), f"{os.listdir(here.keys)} is left")
-    ctx.expect(re.search("(?s)enable --now .*enable-linger.*disable --now", calls.read_text()), calls.read_text())
+    ctx.expect(re.search("(?s)enable --now .*enable-linger.*disable omxsup", calls.read_text()), calls.read_text())
 
 
 @contextlib.contextmanager

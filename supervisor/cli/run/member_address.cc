@@ -90,7 +90,8 @@ bool names_this_machine(const std::string& place) {
     auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
     auto others = std::erase_if(nodes, [&](auto& node) { return lower_case(node.name) != lower_case(place); });
     if (place.empty() || nodes.size() != 1 || !nodes.front().is_home) return false;
-    return others > 0 || stored_member_names().size() > 1;
+    auto members = members_of_cluster();  // Nodes with one key are one machine.
+    return members.empty() ? others > 0 : members.size() > 1 || stored_member_names().size() > 1;
 }
 
 std::string node_name_for(const std::string& word) {
