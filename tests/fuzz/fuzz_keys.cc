@@ -75,7 +75,8 @@ void fuzz(double seconds, uint64_t seed) {
                     "a changed order is accepted");
         from_hex<SshChangeRequest>(damaged(to_hex(SshChangeRequest{}), random));
         if (auto guest = from_hex<GuestRow>(damaged(to_hex(GuestRow{.owner = "ann@lab1", .command = "make"}), random)))
-            require(printable(guest->command) == guest->command, "a guest's command is unfit for a terminal");
+            require(printable(guest->command, BidiControls::keep) == guest->command,
+                    "a guest's command has a control character");
         from_hex<JoinRequest>(damaged(to_hex(JoinRequest{{}, "name"}), random));
     }
 }

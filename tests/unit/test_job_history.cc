@@ -3,6 +3,7 @@
 
 #include <fstream>
 
+#include "supervisor/cli/jobs/job_views.h"
 #include "supervisor/job/history/job_account.h"
 #include "supervisor/job/history/job_record.h"
 #include "supervisor/job/summary/job_summary.h"
@@ -31,6 +32,17 @@ TEST_CASE("jobs: version 1 of the record is read whole, and written as it was") 
     for (char c : text) edited += c == '\n' ? "\r\nlater-key 1\r\n" : std::string(1, c);
     CHECK(format_job_record(parse_job_record(edited).value()) == text);
     for (size_t size = 0; size < text.size() - 1; size++) CHECK_FALSE(parse_job_record(text.substr(0, size)));
+}
+
+TEST_CASE("jobs: no view shows a control of direction, which a supervisor of 0.4.0 may send") {
+    auto job = parse_job_record(sample_record()).value();
+    job.identity.name = "a\u200fb";
+    job.identity.command = "cat c\u200fd";
+    const std::vector<ShownJob> jobs{{job, "ann"}, {job, "ann", JobActivity()}};
+    for (const auto& text : {job_in_full(jobs[0]), table_of_ended(jobs, 0), table_of_running(jobs, true, 0)}) {
+        CHECK(text.contains("a???b"));
+        CHECK(text.contains("cat c???d"));
+    }
 }
 
 TEST_CASE("jobs: a supervisor's answer is as it was recorded, since a command may be newer") {

@@ -28,8 +28,10 @@ std::string cut_to(std::string text, size_t width) {
 
 // `sides` has < or > for each column but the last, which takes what is left of the width. A column with an empty
 // heading is left out.
-std::string as_columns(const std::vector<Cells>& rows, std::string_view sides, size_t width) {
+std::string as_columns(std::vector<Cells> rows, std::string_view sides, size_t width) {
     constexpr size_t kLeastForCommand = 24;
+    for (auto& row : rows)
+        for (auto& cell : row) cell = printable(cell);
     std::vector<size_t> widths(sides.size());
     for (const auto& row : rows)
         for (size_t i = 0; i < sides.size(); i++) widths[i] = std::max(widths[i], characters_in(row[i]));
@@ -77,7 +79,7 @@ std::string table_of_running(const std::vector<ShownJob>& jobs, bool with_user, 
                         fmt::format("{:.1f}", now->cpus), now->exposed ? as_clock(now->exposed_cpu_ms) : "-",
                         (job.state == kRunning ? "" : fmt::format("({}) ", job.state)) + job.identity.command});
     }
-    return as_columns(rows, "<<<>>>>>>", width);
+    return as_columns(std::move(rows), "<<<>>>>>>", width);
 }
 
 std::string table_of_ended(const std::vector<ShownJob>& jobs, size_t width) {
@@ -94,14 +96,16 @@ std::string table_of_ended(const std::vector<ShownJob>& jobs, size_t width) {
              as_memory(job.peak_bytes), std::to_string(job.recovered), std::to_string(job.lost), job.identity.command});
     }
     if (homes.size() <= 1) rows.front()[2].clear();
-    return as_columns(rows, "<<<<<>>>>>", width);
+    return as_columns(std::move(rows), "<<<<<>>>>>", width);
 }
 
 std::string job_in_full(const ShownJob& shown) {
     const auto& [job, user, now] = shown;
     const auto& identity = job.identity;
     std::string text;
-    auto add = [&](std::string_view what, const std::string& value) { text += fmt::format("{:<13}{}\n", what, value); };
+    auto add = [&](std::string_view what, const std::string& value) {
+        text += fmt::format("{:<13}{}\n", what, printable(value));
+    };
     add("Job", identity.id + (identity.name.empty() ? "" : fmt::format(" ({})", identity.name)));
     add("Command", identity.command);
     add("Started",
@@ -110,7 +114,7 @@ std::string job_in_full(const ShownJob& shown) {
     add("State", fmt::format("{} {} {}{}", job.state, now ? "for" : "after",
                              as_duration(static_cast<double>(job.elapsed_ms) / 1000),
                              job.wait_status ? fmt::format(" ({})", end_of_command(*job.wait_status)) : ""));
-    if (!job.save_file.empty()) add("Save file", printable(job.save_file));
+    if (!job.save_file.empty()) add("Save file", job.save_file);
     if (now) {
         add("Now", fmt::format("{} running, {} waiting, {:.1f} CPUs in use on {}", count_of_processes(now->running),
                                now->waiting, now->cpus, fmt::join(now->places, ", ")));

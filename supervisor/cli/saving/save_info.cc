@@ -18,9 +18,10 @@ double in_mebibytes(uint64_t bytes) { return static_cast<double>(bytes) / (1 << 
 
 std::string save_info_text(const SaveReader& reader) {
     const auto& job = reader.job();
-    auto text = fmt::format("Job:      {}{}\nCommand:  {}\nSaved:    {} on {} (Linux {}, {})\n", job.id,
-                            job.name.empty() ? "" : " (" + job.name + ")", job.command, time_of_save(job),
-                            job.machine.name, job.machine.kernel, job.machine.release);
+    auto title = job.id + (job.name.empty() ? "" : " (" + job.name + ")");
+    auto machine = fmt::format("{} (Linux {}, {})", job.machine.name, job.machine.kernel, job.machine.release);
+    auto text = fmt::format("Job:      {}\nCommand:  {}\nSaved:    {} on {}\n", printable(title),
+                            printable(job.command), time_of_save(job), printable(machine));
     text += fmt::format("Size:     {:.1f} MiB, in version {} of the format\n", in_mebibytes(reader.header().file_bytes),
                         reader.header().version);
     if (job.options.saves_itself)

@@ -12,7 +12,8 @@ namespace omx {
 namespace {
 
 std::string job_remark(const PsRow& row) {
-    return fmt::format("  (job {}{}{})  {}", row.job, row.job_name.empty() ? "" : " ", row.job_name, row.command);
+    const char* blank = row.job_name.empty() ? "" : " ";
+    return printable(fmt::format("  (job {}{}{})  {}", row.job, blank, row.job_name, row.command));
 }
 
 void print_table(const PsRows& rows, bool wide) {
