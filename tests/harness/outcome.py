@@ -43,6 +43,8 @@ def _describe_file(path):
     if stat.S_ISLNK(s.st_mode):
         return kind, os.readlink(path)
     if stat.S_ISREG(s.st_mode):
+        if not os.access(path, os.R_OK):
+            return kind, s.st_nlink, s.st_size
         with open(path, "rb") as f:
             return kind, s.st_nlink, s.st_size, hashlib.sha256(f.read()).hexdigest()[:16]
     return (kind,)

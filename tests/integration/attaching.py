@@ -503,7 +503,8 @@ def case_let_go_with_its_parents_memory(ctx):
     native = ctx.run([guest])
     process = ctx.start(["env", "AWAIT_INPUT=1", *ctx.stage.words("remote", [guest])])
     def children_at_home():
-        return [p["pid"] for p in json.loads(ask(ctx, "ps", "--json")) if p["pid"] != process.pid and p["place"] == "home"]
+        return [p["pid"] for p in json.loads(ask(ctx, "ps", "--json"))
+                if p["pid"] in processes.descendants(process.pid) and p["place"] == "home"]
     wait_until(ctx, children_at_home, "no child came home")
     [child] = children_at_home()
     # The request is answered only after the child's exec.

@@ -124,7 +124,10 @@ class Saves(Script):
         return json.loads(self.call("jobs", "--json", *options)[0])
 
     def rows(self):
-        return json.loads(self.call("ps", "--json")[0])
+        """Cases signal and move these, and `ps` also lists the real jobs of an ordinary user who runs the tests."""
+        rows = json.loads(self.call("ps", "--json")[0])
+        ours = processes.descendants()
+        return [row for row in rows if row["pid"] in ours]
 
     def await_guest(self, pid):
         wait_until(self.ctx, lambda: guests_of(pid) and self.row_of(pid).get("place", "home") != "home",

@@ -94,6 +94,8 @@ TEST_CASE("socket options") {
     CHECK(forwarded(SYS_setsockopt, s, SOL_SOCKET, SO_KEEPALIVE, one.data(), 4) == 0);
     CHECK(forwarded(SYS_setsockopt, s, SOL_SOCKET, SO_KEEPALIVE, one.data(), 2) == -EINVAL);
     CHECK(forwarded(SYS_setsockopt, s, SOL_SOCKET, SO_KEEPALIVE, kUnmapped, 4) == -EFAULT);
+    close(s);
+    s = socket(AF_INET, SOCK_DGRAM, 0);  // Newer kernels let only root attach a filter to a TCP socket.
     Guarded code(8), program(16);
     code.as<sock_filter>() = {BPF_RET | BPF_K, 0, 0, 0xffffffff};
     program.as<uint64_t>() = 1;
