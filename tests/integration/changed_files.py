@@ -55,6 +55,20 @@ def case_a_restore_names_closed_files_that_differ_and_alters_none(ctx):
     ctx.expect((saves.work / "appended").read_text() == "12" and not (temporary / "gone").exists(), "it alters a file")
 
 
+def case_a_restore_in_the_home_directory_names_no_file_of_omxsup(ctx):
+    saves = Saves(ctx)
+    job = saves.answerer(f"os.chdir({ctx.stage.directory!r})", *saves.on_node())
+    saves.save_and_end(job)
+    environment = ctx.stage.environment()
+    for variable in "XDG_CACHE_HOME", "XDG_STATE_HOME", "XDG_CONFIG_HOME":
+        path = pathlib.Path(environment[variable], "omxsup", "later")
+        subprocess.run(["install", "-D", "-o", ctx.user.name, "/dev/null", path], check=True)
+    saves.write("later", "")
+    _, said = saves.ends(saves.restore(), 7, err="differ", given=b"")
+    named = [path for path in named_files(saves, said) if path.endswith("/later")]
+    ctx.expect(named == ["work/later"], f"it says {said}")
+
+
 def case_a_restore_says_when_its_search_has_met_the_bound(ctx):
     saves = Saves(ctx)
     (saves.work / "many").mkdir()

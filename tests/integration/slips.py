@@ -10,7 +10,8 @@ from harness.cluster import await_value
 from harness.member import Member
 from one_seat import echo_on, has_survived, two_members
 from ssh_nodes import start_echo
-from whole_cluster import asleep, lab
+from terminal import Terminal
+from whole_cluster import asleep, await_exit, lab
 
 OVERRIDE = "\N{RIGHT-TO-LEFT OVERRIDE}"
 
@@ -43,6 +44,18 @@ def case_this_machines_name_means_home_for_migrate(ctx):
     has_survived(ctx, job)
 
 
+def case_this_members_name_means_home_although_another_node_calls_itself_so(ctx):
+    head = Member(ctx.stage, "head").found()
+    twin = Member(ctx.stage, "twin")
+    twin.name = "head"
+    twin.join(head)
+    await_value(head.usable_nodes, ["head", "head"].__eq__, "both nodes")
+    job = echo_on(ctx, head, twin.node.address)
+    said = head.omxsup("migrate", job.pid, "head")
+    ctx.expect(" is home" in said and twin.json("ps", "--guests") == [], said)
+    has_survived(ctx, job)
+
+
 def case_a_mistyped_node_gets_a_suggestion(ctx):
     head, _ = without_name_service(ctx, *two_members(ctx))
     job = echo_on(ctx, head, "far")
@@ -68,6 +81,8 @@ def case_a_stopped_member_is_answered_with_cluster_start(ctx):
                           (head, ("ctl", "status")), (head, ("nodes",)), (head, ("ctl", "--node", "far")),
                           (head, ("run", "--on", "far", "true"))):
         expect_refusal(ctx, member, words, "omxsup cluster start")
+    status, _, err = far.call("run", "--nodes", "head", "true")
+    ctx.expect(status == 0 and "omxsup cluster start" in err, f"with --nodes: {status} {err}")
     has_survived(ctx, job)
 
 
@@ -86,6 +101,28 @@ def case_leaving_ends_the_guest_of_a_sleeping_home_only_with_consent(ctx):
         status, _, err = far.call("cluster", "leave")
     ctx.expect(status == 125 and "1 of head" in err and far.json("cluster", "list"), f"{status}: {err}")
     has_survived(ctx, job)
+
+
+def case_a_member_that_leaves_and_is_removed_keeps_its_own_processes(ctx):
+    head, far = two_members(ctx)
+    job = echo_on(ctx, far, "head")
+    said = far.omxsup("cluster", "leave")
+    await_exit(ctx, far)
+    ctx.expect(f"{job.pid} is home" in said, said)
+    head.omxsup("cluster", "remove", "far")
+    has_survived(ctx, job)
+
+
+def case_a_hung_machine_is_not_asked_for_a_password(ctx):
+    with lab(ctx, "ws1") as (head, _):
+        head.omxsup("cluster", "stop", "ws1")
+        ssh = pathlib.Path(ctx.stage.directory, "ssh")
+        script = ssh.read_text()
+        ssh.write_text("#!/bin/sh\nexec sleep infinity\n")
+        terminal = Terminal(ctx.stage, ["/usr/bin/env", *head.words("cluster", "start", "ws1")], patience_s=100)
+        ctx.expect(terminal.wait_for("is not started: ssh has been silent"), terminal.transcript())
+        terminal.close()
+        ssh.write_text(script)
 
 
 def case_a_change_of_the_cluster_names_the_machine_that_it_waits_for(ctx):
@@ -160,7 +197,12 @@ def case_the_record_of_a_job_keeps_the_path_of_its_save(ctx):
     job.wait(ctx.stage.timeout_s)
     await_value(lambda: head.json("jobs", "kept").get("save_file"), lambda path: path == file, "the record")
     ctx.expect("a???b.omx" in head.omxsup("jobs", "kept"), "the text has the control")
-    ctx.expect("no?[msuch" in head.call("run", "no\x1b[msuch")[2], "a missing command is echoed as it is")
+
+
+def case_an_error_repeats_no_control_of_an_argument(ctx):
+    head = Member(ctx.stage, "head")
+    for words in ("run", "no\x1b[msuch"), ("run", "--stats=/no\x1b[msuch/file", "true"):
+        ctx.expect("no?[msuch" in (err := head.call(*words)[2]), f"{words} has given {err!r}")
 
 
 def case_no_view_shows_a_control_of_direction(ctx):

@@ -65,7 +65,7 @@ soak_cases = '''
   a_restored_mclapply_gives_its_native_result four_processes_on_three_hosts_count_exactly
   many_daemons_join_by_one_address_and_heal_a_partition a_crashed_r_job_that_appends_is_right_or_names_its_file
   a_crashed_job_with_sqlite_is_right_or_names_its_file a_crashed_xargs_sweep_is_right
-  a_restore_says_when_its_search_has_met_the_bound
+  a_restore_says_when_its_search_has_met_the_bound a_hung_machine_is_not_asked_for_a_password
 '''.split()
 
 # Cases that take several seconds of CPU time, and vary what another case or the generated jobs check in ./dev test.

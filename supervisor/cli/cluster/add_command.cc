@@ -58,7 +58,7 @@ Result<std::string> upgrade_one(const KeyStore& store, const ClusterAdmin& admin
     options.on_progress = progress_of(member.name);
     auto places = admin.logins_of(member, options.service);
     auto added = add_over_ssh(store, places.front(), options);
-    if (!added && added.error().code == kLoginFailed && places.size() > 1)
+    if (!added && is_login_failure(added.error()) && places.size() > 1)
         added = add_over_ssh(store, places.back(), options);
     if (added) return added->runs;
     if (added.error().code == kNodeFailed || added.error().code == kGuestsRemain) return std::unexpected(added.error());

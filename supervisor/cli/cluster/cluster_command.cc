@@ -26,7 +26,9 @@ Result<std::string> start_first_node(const KeyStore& store, const ClusterOptions
 }
 
 Status init(const KeyStore& store, const ClusterOptions& o) {
-    if (store.is_member()) return fail("this machine is in a cluster already; `omxsup cluster leave` ends that");
+    if (store.is_member())
+        return fail(fmt::format("this machine is in a cluster already; `omxsup cluster {}` ends that",
+                                store.has_cluster_key() ? "destroy" : "leave"));
     if (node_is_running()) return fail("a node without keys runs here; stop it first");
     bool had_key = store.has_cluster_key(), leaves_service = !o.system && system_service_in_use();
     auto admission = found_cluster(store, o.name);
@@ -85,22 +87,29 @@ Status list(const KeyStore& store, const ClusterOptions& o) {
     return {};
 }
 
+// Its node has stopped, so no balancer sends them away again.
+Status bring_home_after_leaving() {
+    auto done = bring_all(false);
+    if (done) return {};
+    return fail(done.error().what + "; run `omxsup migrate PID home` before `omxsup cluster remove` ends that process");
+}
+
 Status leave(const KeyStore& store, const ClusterOptions& o) {
     if (!store.is_member() && !store.has_cluster_key()) return fail("this machine is in no cluster");
+    const auto stuck = o.end_guests ? StuckGuests::end : StuckGuests::keep;
     if (!o.force && has_another_machines_key(store)) {
-        OMX_TRY(stop_node());
+        OMX_TRY(change_node(store, o.service(), {NodeChange::Action::stop, stuck}, progress_of(machine_name())));
         OMX_TRY(KeyStore(own_machine_directory()).claim());
         fmt::print("This machine has left the cluster. The keys in {} are another machine's, and stay.\n",
                    printable(store.directory().native()));
-        return {};
+        return bring_home_after_leaving();
     }
     if (store.has_cluster_key() && !o.force)
         return fail(
             "the cluster key is here, and without it no member can be added or removed; add --force to delete it");
-    NodeChange change{NodeChange::Action::leave, o.end_guests ? StuckGuests::end : StuckGuests::keep};
-    OMX_TRY(change_node(store, o.service(), change, progress_of(machine_name())));
-    fmt::print("This machine has left the cluster, and its keys are deleted.\n");
-    return {};
+    OMX_TRY(change_node(store, o.service(), {NodeChange::Action::leave, stuck}, progress_of(machine_name())));
+    say_now("This machine has left the cluster, and its keys are deleted.");
+    return bring_home_after_leaving();
 }
 
 }  // namespace

@@ -41,6 +41,18 @@ Result<MovedFrame> bring(HomePid pid) {
     return whose ? ask_to_move(pid, Wish::home, kByOwnerOfHome, whose->text == kIsBalanced) : whose;
 }
 
+Result<NodeStatus> carry_out(const CtlOptions& options) {
+    if (options.where.system) OMX_TRY(address_system_service());
+    auto status = command_node(options.verb);
+    if (status && options.verb == "expel") return await_none(&NodeStatus::guests, "guests to leave");
+    if (!status || options.verb != "bring") return status;
+    OMX_TRY(await_none(&NodeStatus::moves, "moves that are under way"));
+    OMX_TRY(bring_all(options.json));
+    return command_node("status");
+}
+
+}  // namespace
+
 // It goes on until a listing shows nothing new, because guests fork meanwhile.
 Status bring_all(bool is_silent) {
     raise_limit_of_files();
@@ -67,18 +79,6 @@ Status bring_all(bool is_silent) {
     }
     return outcome;
 }
-
-Result<NodeStatus> carry_out(const CtlOptions& options) {
-    if (options.where.system) OMX_TRY(address_system_service());
-    auto status = command_node(options.verb);
-    if (status && options.verb == "expel") return await_none(&NodeStatus::guests, "guests to leave");
-    if (!status || options.verb != "bring") return status;
-    OMX_TRY(await_none(&NodeStatus::moves, "moves that are under way"));
-    OMX_TRY(bring_all(options.json));
-    return command_node("status");
-}
-
-}  // namespace
 
 Json json_of(const NodeStatus& status) {
     return Json::object({{"name", status.name},

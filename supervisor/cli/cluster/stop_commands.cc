@@ -79,7 +79,7 @@ public:
 private:
     [[nodiscard]] Status report(const std::string& name, const Result<std::string>& phrase) const {
         if (phrase) return say_now(fmt::format("{} {}.", name, *phrase)), Status();
-        auto remedy = phrase.error().code == kLoginFailed
+        auto remedy = is_login_failure(phrase.error())
                           ? fmt::format("; run `omxsup cluster {}{}` on that machine", words_.command,
                                         service_ == ServiceKind::system ? " --system" : "")
                           : "";

@@ -195,7 +195,7 @@ std::vector<Line> examine(const DoctorOptions& options) {
 
 void print_text(const std::vector<Line>& lines) {
     for (auto& [what, f] : lines) {
-        fmt::print("{:<9} {}{}{}\n", name(f.state), what, f.detail.empty() ? "" : ": ", f.detail);
+        fmt::print("{:<9} {}{}{}\n", name(f.state), what, f.detail.empty() ? "" : ": ", printable(f.detail));
         if (f.state != State::ok && !f.remedy.empty()) fmt::print("{:<9}   remedy: {}\n", "", f.remedy);
     }
 }

@@ -541,6 +541,7 @@ std::string finish_place(const CLI::App& run, Parsed& p) {
             if (auto mistake = mistake_in_node(node); !mistake.empty()) return run.get_name() + ": --nodes " + mistake;
         for (auto& node : p.run.rules.nodes) node = node_name_for(node);
         for (auto& node : p.run.rules.nodes) warn_if_misspelt(node);
+        for (auto& node : p.run.rules.nodes) warn_if_stopped(node);
         bool asks_for_balancer = !p.run.rules.nodes.empty() || p.run.task_memory_bytes;
         const char* on = !asks_for_balancer ? std::getenv("OMXSUP_ON") : nullptr;
         p.nodes = split_list(on ? on : "");

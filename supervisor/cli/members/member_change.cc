@@ -80,9 +80,10 @@ Result<std::string> change_member(const ClusterAdmin& admin, const Admission& me
     Result<std::string> outcome;
     for (const auto& place : admin.logins_of(member, how.service)) {
         outcome = change_by_ssh(place, member, how);
-        if (outcome || outcome.error().code != kLoginFailed) return outcome;
+        if (outcome || !is_login_failure(outcome.error())) return outcome;
     }
-    if (auto done = prefers_ssh && how.may_prompt ? change_by_order(admin, member, how) : std::nullopt) return *done;
+    bool is_last_attempt = how.may_prompt || (!outcome && outcome.error().code == kLoginTimedOut);
+    if (auto done = prefers_ssh && is_last_attempt ? change_by_order(admin, member, how) : std::nullopt) return *done;
     if (how.change.action == ChangeAction::stop && admin.is_down(member)) return kIsStoppedAlready;
     return outcome;
 }

@@ -22,7 +22,7 @@ struct MemberChange {
     OnProgress on_progress;
 };
 
-// As `change_node`. The error has the code kLoginFailed if the machine could not be asked.
+// As `change_node`. The error is a login failure if the machine could not be asked.
 Result<std::string> change_member(const ClusterAdmin&, const Admission&, const MemberChange&);
 
 int ssh_change_main(std::string_view service);

@@ -20,7 +20,7 @@ Result<SshLogin> log_in_by_ssh(SshSession& ssh, const std::string& place, std::s
     SshLogin login{mode, service == ServiceKind::system ? kSystem : "personal", -1,
                    prompts && isatty(STDERR_FILENO) ? STDERR_FILENO : -1, prompts};
     if (auto in = ssh.connect(place, {kPatienceSeconds, may_prompt}, login); !in)
-        return std::unexpected(Error{in.error().what, kLoginFailed});
+        return std::unexpected(Error{in.error().what, in.error().code == ETIMEDOUT ? kLoginTimedOut : kLoginFailed});
     return login;
 }
 

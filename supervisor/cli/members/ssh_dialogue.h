@@ -6,8 +6,10 @@
 
 namespace omx {
 
-// The code of an error if ssh did not get as far as starting omxsup.
-constexpr int kLoginFailed = EACCES;
+// The codes of an error if ssh did not get as far as starting omxsup. A password cannot help after a time-out, and a
+// login that may prompt for one would wait for ever.
+constexpr int kLoginFailed = EACCES, kLoginTimedOut = ETIME;
+inline bool is_login_failure(const Error& error) { return error.code == kLoginFailed || error.code == kLoginTimedOut; }
 
 // `mode` is for the far end (remote/daemon/main/ssh_node.h).
 Result<SshLogin> log_in_by_ssh(SshSession&, const std::string& place, std::string_view mode, ServiceKind,

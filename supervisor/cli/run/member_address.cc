@@ -81,6 +81,12 @@ Result<std::string> checked_address_of(const std::string& place, std::vector<std
     return fail(fmt::format("this machine's node has not heard from {}; {}", printable(place), kHowToStartMembers));
 }
 
+void warn_if_stopped(const std::string& name) {
+    for (const auto& node : nodes_of_cluster().value_or(std::vector<NodeRow>()))
+        if (node.unusable == kNodeHasStopped && lower_case(node.name) == lower_case(name))
+            print_to_stderr("omxsup: node {} is stopped; {}\n", printable(name), kHowToStartMembers);
+}
+
 void warn_if_misspelt(const std::string& place) {
     if (place.find_first_of("*?[") != std::string::npos) return;
     if (auto address = checked_address_of(place); !address) print_to_stderr("omxsup: {}\n", address.error().what);
@@ -89,8 +95,10 @@ void warn_if_misspelt(const std::string& place) {
 bool names_this_machine(const std::string& place) {
     auto nodes = nodes_of_cluster().value_or(std::vector<NodeRow>());
     auto others = std::erase_if(nodes, [&](auto& node) { return lower_case(node.name) != lower_case(place); });
-    if (place.empty() || nodes.size() != 1 || !nodes.front().is_home) return false;
-    auto members = members_of_cluster();  // Nodes with one key are one machine.
+    auto members = members_of_cluster();  // This machine comes first. Nodes with one key are one machine.
+    // Two nodes may call themselves the same, but their names as members differ.
+    bool is_own_member = !members.empty() && lower_case(members.front().name) == lower_case(place);
+    if (place.empty() || !(nodes.size() == 1 ? nodes.front().is_home : is_own_member)) return false;
     return members.empty() ? others > 0 : members.size() > 1 || stored_member_names().size() > 1;
 }
 

@@ -14,6 +14,7 @@ std::string address_of_place(const std::string& place);
 Result<std::string> checked_address_of(const std::string& place, std::vector<std::string> other_words = {});
 // Prints such a refusal on stderr. A pattern is left alone.
 void warn_if_misspelt(const std::string& place);
+void warn_if_stopped(const std::string& name);
 // Whether that is this machine's name in a cluster of several. The name of a lone node can only mean that node.
 bool names_this_machine(const std::string& place);
 // Replaces an ssh alias by the name of the node. Any other word stays as it is.

@@ -6,6 +6,7 @@
 #include "policy/files/policy_files.h"
 #include "protocol/cluster/daemon_socket.h"
 #include "protocol/base/stderr.h"
+#include "protocol/base/text.h"
 #include "protocol/security/hex.h"
 #include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/options/group_setup.h"
@@ -131,7 +132,7 @@ int run_command(const MoveOptions& o) {
     job.allows_richer_cpus = o.allows_richer_cpus || job.rules.policy.allows_richer_cpus();
     auto moved = move_on_request(o, job);
     if (!moved) {
-        print_to_stderr("omxsup: {}\n", moved.error().what);
+        print_to_stderr("omxsup: {}\n", printable(moved.error().what));
         if (was_interrupted()) raise(SIGINT);
         return kExitOurFailure;
     }

@@ -45,7 +45,7 @@ int start_job(const RunOptions&);
 int run_supervised(const RunOptions&);
 
 int complain(std::string_view what, int status) {
-    print_to_stderr("omxsup: {}\n", what);
+    print_to_stderr("omxsup: {}\n", printable(what));
     return status;
 }
 

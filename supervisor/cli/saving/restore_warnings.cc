@@ -7,8 +7,10 @@
 
 #include "loader/os/local_files.h"
 #include "protocol/base/stderr.h"
+#include "protocol/cluster/machine_directory.h"
+#include "remote/daemon/admin/log_file.h"
+#include "supervisor/base/os/cache_directory.h"
 #include "supervisor/base/os/terminal.h"
-#include "supervisor/job/history/job_history.h"
 #include "supervisor/saving/file/closed_files.h"
 #include "supervisor/saving/file/save_claim.h"
 
@@ -27,11 +29,13 @@ bool is_fresh_output(int fd, const std::string& path) {
     return is_file_of(fd, path) && fstat(fd, &facts) == 0 && (facts.st_size == 0 || !(fcntl(fd, F_GETFL) & O_APPEND));
 }
 
-// Those of this command, and the saves, cut ends and records that omxsup itself writes.
+// Those of this command, and the saves, cut ends, records, logs, caches and keys that omxsup itself writes.
 class OwnFiles {
 public:
     explicit OwnFiles(const std::string& save_file) : save_(real_path_of(save_file)) {
-        if (auto history = JobHistory::of_user()) history_ = real_path_of(history->directory()).string() + '/';
+        add_directory(node_log_path(false).parent_path());
+        add_directory(cache_directory());
+        add_directory(user_config_directory());
     }
 
     [[nodiscard]] bool contains(const std::string& path) const {
@@ -39,14 +43,21 @@ public:
         std::error_code error;
         bool is_save = std::filesystem::is_regular_file(path, error) && is_save_file(path);
         bool is_cut_end = rest.starts_with('.') && rest.contains(".cut");
-        bool is_of_history = !history_.empty() && (path.starts_with(history_) || history_.starts_with(path + '/'));
-        return is_cut_end || is_of_history || is_save || path.contains("/.omxsup-save-") ||
+        bool is_stored = std::ranges::any_of(directories_, [&](const auto& directory) {
+            return path.starts_with(directory) || directory.starts_with(path + '/');
+        });
+        return is_cut_end || is_stored || is_save || path.contains("/.omxsup-save-") ||
                path == std::filesystem::path(save_).parent_path() || is_fresh_output(STDOUT_FILENO, path) ||
                is_fresh_output(STDERR_FILENO, path);
     }
 
 private:
-    std::string save_, history_;
+    void add_directory(const std::filesystem::path& path) {
+        if (path.is_absolute()) directories_.push_back(real_path_of(path).string() + '/');
+    }
+
+    std::string save_;
+    std::vector<std::string> directories_;
 };
 
 // A terminal is open for writing too.

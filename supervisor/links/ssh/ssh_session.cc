@@ -127,7 +127,8 @@ Status SshSession::await(short events, const SshLogin& login) {
     for (;;) {
         pollfd ready[] = {{stream_.get(), events, 0}, {messages_.get(), POLLIN, 0}, {login.cancel, POLLRDHUP, 0}};
         int count = poll(ready, std::size(ready), login.prompts ? -1 : kSilenceMs);
-        if (count == 0) return fail(fmt::format("ssh has been silent for {} s", kSilenceMs / 1000));
+        if (count == 0)
+            return std::unexpected(Error{fmt::format("ssh has been silent for {} s", kSilenceMs / 1000), ETIMEDOUT});
         if (ready[2].revents) return fail("the login was cancelled");
         if (ready[1].revents) take_messages(login);
         if (ready[0].revents) return {};
