@@ -32,7 +32,9 @@ def expect_saved_with_child(saves, job):
 def saver_held(saves):
     """Meanwhile a saver waits where it opens the file, before it has asked the job for anything."""
     signal.signal(signal.SIGIO, lambda *_: None)
-    saves.file.touch(0o600)
+    if not saves.file.exists():
+        saves.file.touch(0o600)
+        saves.file.write_bytes(b"omxsup save\n\0\0\0\0")  # A saver waits only if the file is not empty.
     saves.ctx.user.give(saves.file)
     with open(saves.file) as file:
         fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
