@@ -23,8 +23,6 @@ public:
     // Below $XDG_STATE_HOME or ~/.local/state. It fails if neither is set.
     static Result<JobHistory> of_user();
 
-    [[nodiscard]] const std::filesystem::path& directory() const { return directory_; }
-
     // Deletes the oldest jobs beyond the limit. After a failure no part of the record is left.
     Status add(const JobRecord&) const;
     // For a supervisor, which must not wait for a file server. A failure is silent.
