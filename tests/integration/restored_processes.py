@@ -3,9 +3,14 @@ import math
 import os
 import signal
 
+from harness import file_server, processes
+from harness.cluster import await_value
 from hosts import as_user
-from saving import QUIET, Saves
+from saving import QUIET, TWO_CHILDREN, Saves
 
+# glibc installs a handler for this signal when a process starts its first thread, and children inherit it.
+SIGSETXID = 33
+SERVED = "os.chdir('m'); data = open('data', 'rb'); view = mmap.mmap(data.fileno(), 0, access=mmap.ACCESS_COPY)\n"
 # It answers each line with its CPU times in ms, and with the number of its stops during 20,000 calls.
 STATIC = r"""
 #include <stdio.h>
@@ -140,3 +145,28 @@ def case_a_restored_job_does_not_get_its_earlier_pids(ctx):
         job = saves.restore()
     saves.finish(job, QUIET)
     ctx.expect(len(set(pids)) == len(pids), f"the workers have had the pids {pids}")
+
+
+def case_no_thread_takes_a_pid_of_a_job_that_is_restored_beside_a_file_server(ctx):
+    if not file_server.prepare(ctx.stage.directory):
+        ctx.skip("a private /dev/fuse needs root")
+    saves = Saves(ctx)
+    for directory in saves.work / "source", saves.work / "m":
+        directory.mkdir()
+        ctx.user.give(directory)
+    saves.write("source/data", "served")
+    server = file_server.FileServer(ctx.stage.directory, saves.work / "source", saves.work / "m")
+    serving = ctx.start(server.words)
+    try:
+        await_value(lambda: server.pid, bool, "the mount")
+        saves.save_and_end(saves.answerer(SERVED + TWO_CHILDREN, "--home", "--name=job"))
+        job = saves.restored()
+        saves.answers(job, "data.read(), view[:]", (b"served", b"served"))
+        inits = [pid for pid in processes.descendants(job.pid) if processes.name_of(pid) == "omxsup-init"]
+        ctx.expect(inits and not any(processes.handles(pid, SIGSETXID) for pid in inits),
+                   f"one of {inits}, or the command before it forked them, has started a thread")
+        saves.ask(job, "[os.kill(child, 9) for child in children]")
+        saves.finish(job, QUIET)
+    finally:
+        server.close()
+        serving.wait()

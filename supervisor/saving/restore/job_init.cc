@@ -7,6 +7,7 @@
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 
@@ -60,8 +61,10 @@ Result<JobClocks> enter_namespaces(const InitSetup& setup, const SavedMachine& t
         return fail_errno("the job cannot get a /proc of its own, as in most containers");
     auto now = describe_machine();
     auto [own_monotonic, own_boottime] = clock_offsets_of("self");
-    if (unshare(CLONE_NEWTIME) < 0) return fail_errno("the job cannot get a time namespace");
-    JobClocks clocks{namespace_of(HomeTid(1), "time_for_children"),
+    struct stat time_namespace{};
+    if (unshare(CLONE_NEWTIME) < 0 || stat("/proc/self/ns/time_for_children", &time_namespace) < 0)
+        return fail_errno("the job cannot get a time namespace");
+    JobClocks clocks{time_namespace.st_ino,
                      std::max(then.monotonic_ns - now.monotonic_ns, then.raw_ns - now.raw_ns),
                      then.boottime_ns - now.boottime_ns + std::max<int64_t>(0, now.realtime_ns - then.realtime_ns)};
     auto line = [](const char* clock, int64_t ns) {

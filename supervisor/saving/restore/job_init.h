@@ -1,5 +1,7 @@
 // The pid 1 of a restored job, in new pid, mount and time namespaces (docs/internals/saving.md#restoring). It builds
 // the job, and then only reaps its processes. The job is killed if this object goes before `release`.
+// It must start no thread, which would take one of the job's ids. loader/os/process_locks.h may start one for any
+// question that is not about a stopped tracee.
 #pragma once
 #include "supervisor/base/os/home_clocks.h"
 #include "supervisor/saving/restore/process_restore.h"
