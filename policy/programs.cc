@@ -9,8 +9,8 @@ constexpr std::string_view kTracers[] = {
     "bpftrace", "criu", "dlv", "fakeroot-ng", "gdb", "gdb-multiarch", "gdbserver", "lldb", "lldb-server",
     "ltrace",   "omxsup", "perf", "proot",    "reptyr", "rr",            "strace",    "strace64", "uftrace",
 };
-// Distributions install several versions side by side: lldb-14, lldb-server-14, perf_6.1.
-constexpr std::string_view kWithVersion[] = {"lldb-", "perf_"};
+// Distributions install several versions side by side: lldb-14, lldb-server-14, perf_6.1. A member has omxsup-HASH.
+constexpr std::string_view kWithVersion[] = {"lldb-", "omxsup-", "perf_"};
 }  // namespace
 
 bool traces_others(std::string_view program) {

@@ -69,6 +69,17 @@ def case_a_restore_in_the_home_directory_names_no_file_of_omxsup(ctx):
     ctx.expect(named == ["work/later"], f"it says {said}")
 
 
+def case_a_removed_file_is_noticed_in_a_directory_above_those_of_omxsup(ctx):
+    saves = Saves(ctx)
+    os.mkfifo(saves.work / "old")  # It is not noted, like a file from before the job.
+    job = saves.answerer("", "--home", "--name=job")
+    saves.save(job.pid)
+    saves.answers(job, "os.remove('old')", None)
+    saves.finish(job)
+    _, said = saves.ends(saves.restore(env={"XDG_CACHE_HOME": str(saves.work / ".cache")}), 7, err="differ", given=b"")
+    ctx.expect(named_files(saves, said).get("work") == "had a file removed or renamed", f"it says {said}")
+
+
 def case_a_restore_says_when_its_search_has_met_the_bound(ctx):
     saves = Saves(ctx)
     (saves.work / "many").mkdir()

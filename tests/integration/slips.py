@@ -9,11 +9,20 @@ from harness import processes
 from harness.cluster import await_value
 from harness.member import Member
 from one_seat import echo_on, has_survived, two_members
+from saving import ANSWERS, PYTHON, QUIET, Saves
 from ssh_nodes import start_echo
 from terminal import Terminal
 from whole_cluster import asleep, await_exit, lab
 
 OVERRIDE = "\N{RIGHT-TO-LEFT OVERRIDE}"
+# A save cannot stop the parent of a vfork, whose child here waits for a writer of the FIFO.
+WAITS_IN_VFORK = """if not (child := os.fork()):
+    actions = [(os.POSIX_SPAWN_OPEN, 9, 'gate', 0, 0), (os.POSIX_SPAWN_CLOSE, 9)]
+    os.waitpid(os.posix_spawn('/bin/true', ['true'], {}, file_actions=actions), 0)
+    os._exit(0)
+while not open(f'/proc/{child}/task/{child}/children').read(): time.sleep(0.002)
+import atexit; atexit.register(os.wait)
+"""
 
 
 def expect_refusal(ctx, member, words, text):
@@ -113,15 +122,72 @@ def case_a_member_that_leaves_and_is_removed_keeps_its_own_processes(ctx):
     has_survived(ctx, job)
 
 
+def answerer_on(ctx, member, place, setup):
+    job = ctx.start(member.words("run", "--on", place, "--", *PYTHON, "-c", ANSWERS, setup))
+    return Saves(ctx).ready(job)
+
+
+def case_leaving_keeps_the_children_of_a_process_that_is_at_home_already(ctx):
+    head, far = two_members(ctx)
+    saves = Saves(ctx)
+    # No process can use io_uring on a node.
+    job = answerer_on(ctx, far, "head", "import subprocess; libc.syscall(425, 1, ctypes.create_string_buffer(256))")
+    await_value(lambda: head.json("ctl")["guests"], lambda count: count == 0, "the process to come home")
+    far.omxsup("cluster", "leave")
+    await_exit(ctx, far)
+    saves.answers(job, "(cat := subprocess.Popen(['cat'], bufsize=0, stdin=-1, stdout=-1)).stdin.write(b'x')", 1)
+    saves.answers(job, "cat.stdout.read(1)", b"x")
+    ctx.expect(head.json("ctl")["guests"] == 0, "its child has left")
+    head.omxsup("cluster", "remove", "far")
+    saves.answers(job, "cat.communicate() and cat.returncode", 0)
+    saves.finish(job, QUIET)
+
+
+def case_bring_waits_for_a_save_that_would_send_a_process_back(ctx):
+    head, far = two_members(ctx)
+    saves = Saves(ctx)
+    subprocess.run(["mkfifo", "-m", "666", saves.work / "gate"], check=True)
+    job = answerer_on(ctx, far, "head", WAITS_IN_VFORK)
+    saver = ctx.start(far.words("save", job.pid, saves.file))
+    await_value(lambda: far.json("why", job.pid)["place"], "home".__eq__, "the save to call it home")
+    bringer = ctx.start(far.words("ctl", "bring"))
+    ctx.expect("waiting for the save of job" in (said := saves.error_line_of(bringer)), f"bring says {said!r}")
+    (saves.work / "gate").write_text("")
+    saves.ends(saver, 0, err=QUIET)
+    saves.ends(bringer, 0, err=QUIET)
+    ctx.expect(far.json("why", job.pid)["place"] == "home" and head.json("ctl")["guests"] == 0, "it is away again")
+    saves.finish(job, QUIET)
+
+
+def case_a_machine_whose_process_stays_away_leaves_only_with_consent(ctx):
+    head, far = two_members(ctx)
+    job = echo_on(ctx, far, "head", "--grace=0")
+    with asleep(job):
+        expect_refusal(ctx, far, ("cluster", "leave"), "stays a member")
+        ctx.expect(far.json("cluster", "list") and not far.json("ctl")["lstay"], "the refusal has changed something")
+        far.omxsup("cluster", "leave", "--end-guests")
+    await_exit(ctx, far)
+    has_survived(ctx, job)
+
+
+def case_a_job_within_a_job_is_started_by_a_members_copy_of_the_program(ctx):
+    head, _ = two_members(ctx)
+    copy = shutil.copy(ctx.stage.omxsup, pathlib.Path(ctx.stage.directory, "omxsup-0123456789abcdef"))
+    said = head.omxsup("run", "--wide", "sh", "-c", f"{copy} run --name inner sh -c '{copy} jobs --json; true'; true")
+    ctx.expect("inner" in [job["name"] for job in json.loads(said)], said)
+
+
 def case_a_hung_machine_is_not_asked_for_a_password(ctx):
     with lab(ctx, "ws1") as (head, _):
         head.omxsup("cluster", "stop", "ws1")
         ssh = pathlib.Path(ctx.stage.directory, "ssh")
         script = ssh.read_text()
         ssh.write_text("#!/bin/sh\nexec sleep infinity\n")
-        terminal = Terminal(ctx.stage, ["/usr/bin/env", *head.words("cluster", "start", "ws1")], patience_s=100)
-        ctx.expect(terminal.wait_for("is not started: ssh has been silent"), terminal.transcript())
-        terminal.close()
+        terminals = [Terminal(ctx.stage, ["/usr/bin/env", *head.words("cluster", verb, "ws1")], patience_s=150)
+                     for verb in ("start", "upgrade")]
+        for terminal in terminals:
+            ctx.expect(terminal.wait_for("is not (started|upgraded): ssh has been silent"), terminal.transcript())
+            terminal.close()
         ssh.write_text(script)
 
 

@@ -32,7 +32,8 @@ std::string program_at(const char* path) {
 static bool holds_leak_checker(int file) { return sanitizer_of(file) == SanitizerKind::leak_checker; }
 
 TEST_CASE("debuggers and tracers are known by their names, wherever they are") {
-    for (auto name : {"/usr/bin/gdb", "strace", "/opt/x/rr", "/usr/bin/lldb-14", "/usr/bin/perf_6.1", "./omxsup"})
+    for (auto name : {"/usr/bin/gdb", "strace", "/opt/x/rr", "/usr/bin/lldb-14", "/usr/bin/perf_6.1", "./omxsup",
+                      "/home/user/.local/lib/omxsup/omxsup-0123456789abcdef"})
         CHECK_MESSAGE(traces_others(name), name);
     for (auto name : {"/usr/bin/gdbm_dump", "/gdb/sh", "", "/", "perfect", "make"})
         CHECK_MESSAGE(!traces_others(name), name);

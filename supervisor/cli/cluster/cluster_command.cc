@@ -27,8 +27,9 @@ Result<std::string> start_first_node(const KeyStore& store, const ClusterOptions
 
 Status init(const KeyStore& store, const ClusterOptions& o) {
     if (store.is_member())
-        return fail(fmt::format("this machine is in a cluster already; `omxsup cluster {}` ends that",
-                                store.has_cluster_key() ? "destroy" : "leave"));
+        return fail(fmt::format("this machine is in a cluster already; `omxsup cluster {}{}` ends that",
+                                store.has_cluster_key() && !has_another_machines_key(store) ? "destroy" : "leave",
+                                o.system ? " --system" : ""));
     if (node_is_running()) return fail("a node without keys runs here; stop it first");
     bool had_key = store.has_cluster_key(), leaves_service = !o.system && system_service_in_use();
     auto admission = found_cluster(store, o.name);
@@ -87,29 +88,37 @@ Status list(const KeyStore& store, const ClusterOptions& o) {
     return {};
 }
 
-// Its node has stopped, so no balancer sends them away again.
-Status bring_home_after_leaving() {
-    auto done = bring_all(false);
-    if (done) return {};
-    return fail(done.error().what + "; run `omxsup migrate PID home` before `omxsup cluster remove` ends that process");
+// A later `cluster remove` would end this machine's processes on other nodes.
+Status change_node_when_all_are_home(const KeyStore& store, const ClusterOptions& o, NodeChange::Action action) {
+    auto change = [&]() -> Status {
+        const auto stuck = o.end_guests ? StuckGuests::end : StuckGuests::keep;
+        return change_node(store, o.service(), {action, stuck}, progress_of(machine_name())).transform([](auto&&) {});
+    };
+    if (o.force || o.end_guests) return change();
+    bool sets_lstay = node_is_running() && !OMX_VALUE(command_node("status")).modes.lstay;
+    if (sets_lstay) OMX_TRY(command_node("lstay"));
+    auto brought = bring_processes_home(false);
+    auto done =
+        brought ? change() : fail(brought.error().what + "; this machine stays a member, unless you add --end-guests");
+    if (!done && sets_lstay) std::ignore = command_node("nolstay");
+    return done;
 }
 
 Status leave(const KeyStore& store, const ClusterOptions& o) {
     if (!store.is_member() && !store.has_cluster_key()) return fail("this machine is in no cluster");
-    const auto stuck = o.end_guests ? StuckGuests::end : StuckGuests::keep;
     if (!o.force && has_another_machines_key(store)) {
-        OMX_TRY(change_node(store, o.service(), {NodeChange::Action::stop, stuck}, progress_of(machine_name())));
+        OMX_TRY(change_node_when_all_are_home(store, o, NodeChange::Action::stop));
         OMX_TRY(KeyStore(own_machine_directory()).claim());
         fmt::print("This machine has left the cluster. The keys in {} are another machine's, and stay.\n",
                    printable(store.directory().native()));
-        return bring_home_after_leaving();
+        return {};
     }
     if (store.has_cluster_key() && !o.force)
         return fail(
             "the cluster key is here, and without it no member can be added or removed; add --force to delete it");
-    OMX_TRY(change_node(store, o.service(), {NodeChange::Action::leave, stuck}, progress_of(machine_name())));
+    OMX_TRY(change_node_when_all_are_home(store, o, NodeChange::Action::leave));
     say_now("This machine has left the cluster, and its keys are deleted.");
-    return bring_home_after_leaving();
+    return {};
 }
 
 }  // namespace

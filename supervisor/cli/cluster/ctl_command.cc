@@ -1,3 +1,4 @@
+#include <set>
 #include <thread>
 
 #include "protocol/base/descriptor_limit.h"
@@ -17,6 +18,8 @@
 namespace omx {
 namespace {
 
+constexpr std::chrono::milliseconds kPauseOfCtl{50};
+
 // Guests are children of workers, so the daemon gets no event when one has left.
 Result<NodeStatus> await_none(uint32_t NodeStatus::* count, std::string_view what) {
     constexpr int kLooksPerReport = 40;
@@ -31,7 +34,7 @@ Result<NodeStatus> await_none(uint32_t NodeStatus::* count, std::string_view wha
             print_to_stderr("omxsup: waiting for {}: {}\n", what,
                             rows.empty() ? std::to_string(left) : guests_by_owner(rows));
         }
-        std::this_thread::sleep_for(std::chrono::milliseconds(50));
+        std::this_thread::sleep_for(kPauseOfCtl);
     }
 }
 
@@ -41,43 +44,61 @@ Result<MovedFrame> bring(HomePid pid) {
     return whose ? ask_to_move(pid, Wish::home, kByOwnerOfHome, whose->text == kIsBalanced) : whose;
 }
 
-Result<NodeStatus> carry_out(const CtlOptions& options) {
-    if (options.where.system) OMX_TRY(address_system_service());
-    auto status = command_node(options.verb);
-    if (status && options.verb == "expel") return await_none(&NodeStatus::guests, "guests to leave");
-    if (!status || options.verb != "bring") return status;
-    OMX_TRY(await_none(&NodeStatus::moves, "moves that are under way"));
-    OMX_TRY(bring_all(options.json));
-    return command_node("status");
+bool would_leave(HomePid pid) {
+    return ask_to_move(pid, Wish::whose, kWouldLeave).value_or(MovedFrame()).text == kWouldLeave;
 }
-
-}  // namespace
 
 // It goes on until a listing shows nothing new, because guests fork meanwhile.
 Status bring_all(bool is_silent) {
     raise_limit_of_files();
     std::map<HomePid, std::string> failures;
-    Status outcome;
+    std::set<std::string> saving_jobs;
+    std::vector<HomePid> left;
     for (bool has_asked = true; std::exchange(has_asked, false);) {
-        outcome = {};
+        left.clear();
         for (const auto& [pid, row] : collect_rows()) {
-            if (row.placed.place == "home") {
+            bool is_home = row.placed.place == "home";
+            if (is_home && !would_leave(pid)) {
                 if (Reason::from_peer(row.placed.why).cause == Cause::shared_file)
                     std::ignore = bring(pid);  // That cancels its return trip.
                 continue;
             }
             if (row.state == kNotAnswering) failures[pid] = fmt::format("process {} is {}", pid.value, row.placed.why);
             if (failures.contains(pid)) {
-                outcome = fail(failures[pid]);
+                left.push_back(pid);
                 continue;
             }
             has_asked = true;
-            auto moved = bring(pid);
-            if (!moved) failures[pid] = moved.error().what;
-            if (moved && !is_silent) say_it_moved(pid, "home", *moved);
+            if (auto moved = bring(pid)) {
+                if (!is_silent && !is_home) say_it_moved(pid, "home", *moved);
+            } else if (!moved.error().what.ends_with(kIsBeingSaved)) {
+                failures[pid] = moved.error().what;
+            } else {
+                if (saving_jobs.insert(row.job).second)
+                    print_to_stderr("omxsup: waiting for the save of job {}\n", printable(row.job));
+                std::this_thread::sleep_for(kPauseOfCtl);
+            }
         }
     }
-    return outcome;
+    if (left.empty()) return {};
+    auto others = left.size() > 1 ? fmt::format("; {} processes stay away", left.size()) : "";
+    return fail(failures[left.front()] + others);
+}
+
+Result<NodeStatus> carry_out(const CtlOptions& options) {
+    if (options.where.system) OMX_TRY(address_system_service());
+    auto status = command_node(options.verb);
+    if (status && options.verb == "expel") return await_none(&NodeStatus::guests, "guests to leave");
+    if (!status || options.verb != "bring") return status;
+    OMX_TRY(bring_processes_home(options.json));
+    return command_node("status");
+}
+
+}  // namespace
+
+Status bring_processes_home(bool is_silent) {
+    std::ignore = await_none(&NodeStatus::moves, "moves that are under way");  // Without a node there are none.
+    return bring_all(is_silent);
 }
 
 Json json_of(const NodeStatus& status) {

@@ -30,8 +30,8 @@ Result<std::vector<OrderOutcome>> order_members(const NodeChoice&, const AdminOr
 // The answer to AdminOrder::kGuests.
 Status print_guest_records();
 
-// Migrates home all processes of this machine that the caller may steer.
-Status bring_all(bool is_silent);
+// Migrates home all processes of this machine that the caller may steer. Balanced ones stay there only under `lstay`.
+Status bring_processes_home(bool is_silent);
 
 // Works on all members at once, and says which of them take long.
 void for_each_member(const std::vector<Admission>&, const std::function<void(size_t)>& work);

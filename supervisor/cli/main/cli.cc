@@ -382,7 +382,7 @@ void add_cluster(CLI::App* cluster, Parsed& p) {
     remove->add_option("MEMBER", o.machines, "Its name or key")->required()->expected(1);
     remove->add_flag("--drain", o.drain, "First send its guests away and, without --system, bring its own processes home");
     remove->add_flag("--force", o.force, "Do not ask before guests are ended");
-    auto leave = action("leave", Action::leave, "Stop this machine's node and delete its keys");
+    auto leave = action("leave", Action::leave, "Bring your processes home, stop this machine's node and delete its keys");
     leave->add_flag("--force", o.force, "Even if the cluster key is here");
     auto destroy = action("destroy", Action::destroy, "Ask, and then stop all nodes and delete all members' keys");
     destroy->add_flag("--force", o.force, "Do not ask");

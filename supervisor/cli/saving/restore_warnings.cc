@@ -32,7 +32,7 @@ bool is_fresh_output(int fd, const std::string& path) {
 // Those of this command, and the saves, cut ends, records, logs, caches and keys that omxsup itself writes.
 class OwnFiles {
 public:
-    explicit OwnFiles(const std::string& save_file) : save_(real_path_of(save_file)) {
+    OwnFiles(const SavedJob& job, const std::string& save_file) : job_(job), save_(real_path_of(save_file)) {
         add_directory(node_log_path(false).parent_path());
         add_directory(cache_directory());
         add_directory(user_config_directory());
@@ -43,8 +43,11 @@ public:
         std::error_code error;
         bool is_save = std::filesystem::is_regular_file(path, error) && is_save_file(path);
         bool is_cut_end = rest.starts_with('.') && rest.contains(".cut");
+        // omxsup may have made the directories above its own, but not one in which the job works.
+        bool is_jobs = std::ranges::any_of(job_.notes.search.directories,
+                                           [&](const auto& top) { return top.path.text() == path; });
         bool is_stored = std::ranges::any_of(directories_, [&](const auto& directory) {
-            return path.starts_with(directory) || directory.starts_with(path + '/');
+            return path.starts_with(directory) || (!is_jobs && directory.starts_with(path + '/'));
         });
         return is_cut_end || is_stored || is_save || path.contains("/.omxsup-save-") ||
                path == std::filesystem::path(save_).parent_path() || is_fresh_output(STDOUT_FILENO, path) ||
@@ -56,6 +59,7 @@ private:
         if (path.is_absolute()) directories_.push_back(real_path_of(path).string() + '/');
     }
 
+    const SavedJob& job_;
     std::string save_;
     std::vector<std::string> directories_;
 };
@@ -87,7 +91,7 @@ RestoreWarnings::RestoreWarnings(const SavedJob& job, JobFate fate, const FileTe
     if (auto did = what_job_did(job, fate); !did.empty())
         warn(fmt::format("the job {} after its save at {}, and does all that again", did, time_of_save(job)));
     meter.begin("its directories are searched");
-    OwnFiles own(terms.save_file);
+    OwnFiles own(job, terms.save_file);
     auto is_exempt = [&](const std::string& path) {
         auto real = real_path_of(path).string();
         return terms.accepted.contains(real) || own.contains(real);

@@ -230,9 +230,17 @@ void ControlServer::send_job_of(HomePid pid, int socket, bool with_descriptors) 
 void ControlServer::answer_at_once(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::next_node) return control_.refuse(client, "it is at home");
     auto p = table_.process(ask.pid);
-    control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = p && p->balanced ? kIsBalanced : "",
-                                                       .asleep = residents_.asleep_of(ask.pid)});
+    const char* text = p && p->balanced ? kIsBalanced : "";
+    if (p && ask.place == kWouldLeave && would_leave(*p)) text = kWouldLeave;
+    control_.send(client, FrameType::moved,
+                  MovedFrame{.step = MovedFrame::Step::done, .text = text, .asleep = residents_.asleep_of(ask.pid)});
     if (ask.wish == Wish::detach) residents_.remove(ask.pid, true);
+}
+
+// A save sends processes back to their nodes afterwards.
+bool ControlServer::would_leave(const Process& p) const {
+    if (p.state.is_exiting() || !session_.is_up()) return false;
+    return p.state.is_remote() || p.departure || table_.keeps_all_at_home() || !(p.balanced || p.state.is_wanted_home());
 }
 
 // The process goes on where it was, and who has asked hears so; or it is too late for that, and he hears that it is there.

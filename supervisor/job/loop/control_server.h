@@ -56,6 +56,7 @@ private:
     void tell_all(uint64_t client, bool with_protection);
     void tell_one(uint64_t client, PlacedFrame, std::optional<std::string_view> use_there);
     void answer_at_once(uint64_t client, const AskFrame&);
+    [[nodiscard]] bool would_leave(const Process&) const;
     MovedFrame how_far(const Asker&);
 
     std::map<uint64_t, Listed> listed_;  // By the id of the query for its usage on the node.

@@ -14,6 +14,9 @@ namespace omx {
 
 // The text of the answer to `whose` if the balancer places that process.
 constexpr const char* kIsBalanced = "balanced";
+// The place of a `whose` request that asks whether the process or its children would leave home without a balancer. The
+// answer repeats it if so. Release 0.4 never does.
+constexpr const char* kWouldLeave = "would leave";
 // The place of a `home` request that pins nothing, like the balancer's, but also moves a locked process.
 constexpr const char* kByOwnerOfHome = "bring";
 // The place of an `away` or `next_node` request may be this and a NodeSpec in hex. The job then opens a link to that node itself.

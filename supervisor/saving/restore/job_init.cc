@@ -64,8 +64,7 @@ Result<JobClocks> enter_namespaces(const InitSetup& setup, const SavedMachine& t
     struct stat time_namespace{};
     if (unshare(CLONE_NEWTIME) < 0 || stat("/proc/self/ns/time_for_children", &time_namespace) < 0)
         return fail_errno("the job cannot get a time namespace");
-    JobClocks clocks{time_namespace.st_ino,
-                     std::max(then.monotonic_ns - now.monotonic_ns, then.raw_ns - now.raw_ns),
+    JobClocks clocks{time_namespace.st_ino, std::max(then.monotonic_ns - now.monotonic_ns, then.raw_ns - now.raw_ns),
                      then.boottime_ns - now.boottime_ns + std::max<int64_t>(0, now.realtime_ns - then.realtime_ns)};
     auto line = [](const char* clock, int64_t ns) {
         int64_t rest = (ns % kSecond + kSecond) % kSecond;
