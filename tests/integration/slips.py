@@ -107,8 +107,11 @@ def case_leaving_ends_the_guest_of_a_sleeping_home_only_with_consent(ctx):
     job = echo_on(ctx, head, "far", "--grace=0")
     ctx.stage.timeout_s *= 2  # The command first waits for the guest.
     with asleep(job):
-        status, _, err = far.call("cluster", "leave")
-    ctx.expect(status == 125 and "1 of head" in err and far.json("cluster", "list"), f"{status}: {err}")
+        # From another network namespace it does not see head's jobs, as on a machine of its own.
+        leave = ctx.start(["unshare", "--map-current-user", "--net", *far.words("cluster", "leave")])
+        err = leave.communicate(timeout=ctx.stage.timeout_s)[1]
+    ctx.expect(leave.returncode == 125 and b"1 of head" in err and far.json("cluster", "list"), err)
+    ctx.expect(not far.json("ctl")["lstay"], "the refusal has left lstay set")
     has_survived(ctx, job)
 
 
@@ -155,7 +158,9 @@ def case_bring_waits_for_a_save_that_would_send_a_process_back(ctx):
     (saves.work / "gate").write_text("")
     saves.ends(saver, 0, err=QUIET)
     saves.ends(bringer, 0, err=QUIET)
-    ctx.expect(far.json("why", job.pid)["place"] == "home" and head.json("ctl")["guests"] == 0, "it is away again")
+    # The node counts a process whose move is called off until it has discarded it.
+    await_value(lambda: head.json("ctl")["guests"], lambda count: count == 0, "the node to be empty")
+    ctx.expect(far.json("why", job.pid)["place"] == "home", "it is away again")
     saves.finish(job, QUIET)
 
 

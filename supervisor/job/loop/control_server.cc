@@ -240,7 +240,8 @@ void ControlServer::answer_at_once(uint64_t client, const AskFrame& ask) {
 // A save sends processes back to their nodes afterwards.
 bool ControlServer::would_leave(const Process& p) const {
     if (p.state.is_exiting() || !session_.is_up()) return false;
-    return p.state.is_remote() || p.departure || table_.keeps_all_at_home() || !(p.balanced || p.state.is_wanted_home());
+    if (p.state.is_remote() || p.departure || table_.keeps_all_at_home()) return true;
+    return !p.state.is_wanted_home() && (!p.balanced || p.why.cause == Cause::saved);
 }
 
 // The process goes on where it was, and who has asked hears so; or it is too late for that, and he hears that it is there.

@@ -58,6 +58,8 @@ StandardStreams standard_streams_of(HomePid pid) {
 }
 
 bool JobFreezer::answers(uint64_t client, const AskFrame& ask) {
+    // A request may come between the end of a save and `send_back`.
+    if (ask.wish == Wish::home && !client_) recalled_.erase(ask.pid);
     auto step = job_request_in(ask);
     if (step < JobRequest::gather || step > JobRequest::end_saved) return false;
     auto terms = from_hex<FreezeTerms>(ask.place);
