@@ -158,8 +158,8 @@ def case_bring_waits_for_a_save_that_would_send_a_process_back(ctx):
     (saves.work / "gate").write_text("")
     saves.ends(saver, 0, err=QUIET)
     saves.ends(bringer, 0, err=QUIET)
-    # The node counts a process whose move is called off until it has discarded it.
-    await_value(lambda: head.json("ctl")["guests"], lambda count: count == 0, "the node to be empty")
+    # A move that is called off may leave a stub, which the node keeps for the next one.
+    await_value(lambda: {row["program"] for row in head.json("ps", "--guests")}, {"stub"}.issuperset, "no guest")
     ctx.expect(far.json("why", job.pid)["place"] == "home", "it is away again")
     saves.finish(job, QUIET)
 
