@@ -50,6 +50,8 @@ def check_the_tutorial(lab):
     script = re.sub(r"\bthere\b", "vm2", "".join(blocks))
     # An emulated machine may need longer than the tutorial's pause.
     script = script.replace("sleep 5\n", "until omxsup ps | grep -q ' vm2 '; do sleep 1; done\n", 1)
+    # After a failed step, the job would keep ssh waiting and so hide the error.
+    script = "trap 'omxsup cancel spin' ERR\n" + script
     user = lab.account()
     for _ in range(2):
         said = lab.here.run(user, script)
