@@ -50,13 +50,20 @@ def places(supervisor, timeout_s):
     return found
 
 
-def move(supervisor, pid, wish, timeout_s, place=""):
-    """Why it was not, or an empty text; None: its supervisor has ended. TimeoutError if it says nothing for so long."""
-    end = time.monotonic() + timeout_s
+def move(supervisor, pid, wish, timeout_s, place="", then=()):
+    """Why it was not, or an empty text; None: its supervisor has ended. TimeoutError if it says nothing for so long.
+    The wishes in `then` are sent while the first is under way, and are awaited too."""
     with contextlib.suppress(ConnectionError):
-        for _, body in Question(supervisor, wish, pid, timeout_s, place).answers():
-            if body[0] != UNDER_WAY:
-                return "" if body[0] == DONE else texts(body, 17, 1)[0]
-            if time.monotonic() > end:
-                raise TimeoutError(f"{pid} doesn't {'come' if wish == HOME else 'leave'}: {texts(body, 17, 1)[0]}")
+        questions = {each: Question(supervisor, each, pid, timeout_s, place) for each in (wish, *then)}
+        return [outcome(question, pid, each, timeout_s) for each, question in questions.items()][0]
+    return None
+
+
+def outcome(question, pid, wish, timeout_s):
+    end = time.monotonic() + timeout_s
+    for _, body in question.answers():
+        if body[0] != UNDER_WAY:
+            return "" if body[0] == DONE else texts(body, 17, 1)[0]
+        if time.monotonic() > end:
+            raise TimeoutError(f"{pid} doesn't {'come' if wish == HOME else 'leave'}: {texts(body, 17, 1)[0]}")
     return None

@@ -269,8 +269,9 @@ class Stage:
             wish, place = mover.AWAY if away else mover.HOME, ""
             if nodes:
                 wish, place = mover.NEXT_NODE, next(node.address for name, node in nodes.items() if name != places[pid])
+            crosses = and_back and not away and chance.random() < 0.25
             try:
-                refusal = mover.move(supervisor, pid, wish, self.timeout_s, place)
+                refusal = mover.move(supervisor, pid, wish, self.timeout_s, place, then=[mover.AWAY] if crosses else [])
                 if refusal == "" or "a test wants it so" in (refusal or ""):
                     self.moves["refused" if refusal else "away" if away else "home"] += 1
             except TimeoutError as e:

@@ -1,11 +1,14 @@
-"""A refused `migrate` changes nothing, and a successful one keeps the options of the job."""
+"""A refused `migrate` changes nothing. A successful one keeps the job's options, and may follow another move."""
 import json
 import os
+import signal
 import struct
+import threading
 
-from context import wait_until
+from context import read_line, wait_until
 from harness.wiretap import Wiretap
 from interface import Script
+from peer_links import KEEPER, MIB
 from policy_rules import Evaluator, ask
 from secure_links import plain_node
 
@@ -85,3 +88,44 @@ def case_the_options_of_a_job_follow_its_processes(ctx):
         script.ends(job.process, 125, err="deputies", given=many)
         ctx.expect("after-the-move" in script.report("trace"), f"{way}: --trace is lost")
         ctx.expect('"node": "beta"' in script.report("stats"), f"{way}: --stats is lost")
+
+
+class Gate(Wiretap):
+    """Holds up the memory of the first process that comes home, until it is opened."""
+
+    def __init__(self, target):
+        super().__init__(target)
+        self.is_reached, self.is_open = threading.Event(), threading.Event()
+
+    def inspect(self, record, data):
+        if record is self.connections[0][1] and len(record) > MIB:
+            self.is_reached.set()
+            self.is_open.wait()
+
+
+def case_a_move_to_a_node_waits_for_a_return_that_is_under_way(ctx):
+    def start_waiting(address):
+        command = script.start("migrate", job.pid, address)
+        said = read_line(command.stderr.fileno(), ctx.stage.timeout_s).decode()
+        ctx.expect("its previous move is not over yet" in said, f"migrate says {said!r}")
+        return command
+
+    script = Script(ctx)
+    alpha, beta = ctx.stage.node(name="alpha"), ctx.stage.node(name="beta")
+    for place in "alpha", "beta":
+        gate = Gate(alpha.address)
+        address = gate.address if place == "alpha" else beta.address
+        job = script.start("run", "--on", gate.address, "--recover=off", "--", "/usr/bin/python3", "-Sc", KEEPER)
+        checksum = read_line(job.stdout.fileno(), ctx.stage.timeout_s).decode()
+        returning = script.start("migrate", job.pid, "home")
+        ctx.expect(gate.is_reached.wait(ctx.stage.timeout_s), "it does not come home")
+        leaving = start_waiting(address)
+        if place == "alpha":
+            interrupted = start_waiting(beta.address)
+            interrupted.send_signal(signal.SIGINT)
+            script.ends(interrupted, -signal.SIGINT, err="called off")
+        gate.is_open.set()
+        script.ends(returning, 0, out="is home")
+        script.ends(leaving, 0, out="is on .* stood still")
+        script.is_at(job.pid, place)
+        script.ends(job, 0, out=rf"\A{checksum}\Z", err=r"\A\Z", given=b"\n")

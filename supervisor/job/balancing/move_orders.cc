@@ -39,8 +39,7 @@ void MoveOrders::start(const MoveOrder& order) {
 bool MoveOrders::call_off(HomePid pid, uint64_t command) {
     auto order = orders_.find(pid);
     if (order == orders_.end() || order->second.command != command) return false;
-    auto step = order->second.step;
-    if (step != Step::begin && step != Step::finding && step != Step::gathering) return false;
+    if (order->second.has_begun()) return false;
     if (auto* p = table_.process(pid); p && p->state.is_remote() && order->second.has_asked_home)
         p->state.call_off_return();
     finish(orders_.extract(order).mapped(), outcome_of(Reason(Cause::called_off).text));
@@ -50,6 +49,11 @@ bool MoveOrders::call_off(HomePid pid, uint64_t command) {
 const std::string* MoveOrders::target_of(HomePid pid) const {
     auto order = orders_.find(pid);
     return order == orders_.end() ? nullptr : &order->second.node.address;
+}
+
+bool MoveOrders::is_moving_for_balancer(HomePid pid) const {
+    auto order = orders_.find(pid);
+    return order != orders_.end() && !order->second.command && order->second.has_begun();
 }
 
 bool MoveOrders::tend() {
@@ -73,7 +77,7 @@ bool MoveOrders::advance(Running& order) {
         if (p && order.command) restore(*p, order.purpose);
         return finish(order, *outcome), true;
     }
-    if (order.step != Step::begin && order.step != Step::finding && order.step != Step::gathering) return false;
+    if (order.has_begun()) return false;
     if (order.command && !control_.has(order.command)) return true;
     if (!p && TaskStatus(order.pid).has_ended()) return finish(order, outcome_of("it has ended")), true;
     if (!p) return finish(order, outcome_of(kNotInThisJob)), true;

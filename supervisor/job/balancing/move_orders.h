@@ -48,6 +48,8 @@ public:
     void leave_at_once(Process&, bool is_new_fork);
     // The node of the process's order, or null.
     [[nodiscard]] const std::string* target_of(HomePid) const;
+    // Whether an order of the balancer is past the point where it can be called off.
+    [[nodiscard]] bool is_moving_for_balancer(HomePid) const;
     void on_found(const NodeFound&);
     // `is_misdirected`: the supervisor that it was meant for has ended.
     void on_arrived(const Handover&, SupervisorId from, bool is_misdirected);
@@ -66,6 +68,9 @@ private:
         bool has_asked_home = false, is_nodes_fault = false;
         double since = 0;
         std::optional<MovedFrame> outcome;  // Of the present step.
+        [[nodiscard]] bool has_begun() const {
+            return step != Step::begin && step != Step::finding && step != Step::gathering;
+        }
     };
     struct Awaited {
         std::vector<HomePid> pids;

@@ -92,6 +92,7 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::away || ask.wish == Wish::next_node) policy_.reread();
     if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
     if (p && p->state.is_exiting()) return control_.refuse(client, "it is about to end");
+    if (ask.wish == Wish::away && !ask.by_balancer && p && is_in_other_move(*p)) return postpone(client, ask);
     Asker asker{.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place,
                 .takes_over = ask.wish == Wish::detach && !ask.place.empty(), .has_pinned = p && p->balanced && !ask.by_balancer};
     if (ask.wish == Wish::away) {
@@ -118,6 +119,29 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (comes_home) bring_home(*p, ask.wish, ask.by_balancer, ask.place);
     requests_.requests().push_back(std::move(asker));
     if (comes_home && ask.wish == Wish::detach) detacher_.detach_at_home(*p);
+}
+
+// Such a move would undo a request to leave, or make it fail. A departure that a command has begun is joined instead.
+bool ControlServer::is_in_other_move(const Process& p) const {
+    if (p.state.is_remote() && p.is_moving()) return true;
+    return requests_.is_requested(p.pid, Wish::home) || orders_.is_moving_for_balancer(p.pid);
+}
+
+void ControlServer::postpone(uint64_t client, const AskFrame& ask) {
+    postponed_[client] = ask;
+    control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::under_way, .text = "its previous move is not over yet"});
+}
+
+bool ControlServer::resume_postponed() {
+    auto is_due = [this](const auto& each) {
+        const auto* p = table_.process(each.second.pid);
+        return !p || !is_in_other_move(*p);
+    };
+    auto due = std::ranges::find_if(postponed_, is_due);
+    if (due == postponed_.end()) return false;
+    auto request = postponed_.extract(due);
+    if (control_.has(request.key())) on_ask(request.key(), request.mapped());
+    return true;
 }
 
 // Of a request to go away. False: it has been answered, or has become an order.
@@ -246,6 +270,7 @@ bool ControlServer::would_leave(const Process& p) const {
 
 // The process goes on where it was, and who has asked hears so; or it is too late for that, and he hears that it is there.
 void ControlServer::call_off(uint64_t client, HomePid pid) {
+    if (postponed_.erase(client) > 0) return control_.refuse(client, Reason(Cause::called_off).text);
     if (orders_.call_off(pid, client)) return;
     auto asker = std::ranges::find(requests_.requests(), client, &Asker::client);
     auto p = asker == requests_.requests().end() ? nullptr : table_.process(asker->pid);

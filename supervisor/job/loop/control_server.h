@@ -1,4 +1,5 @@
-// Answers commands and the library. It owns the listings that wait for the node. It may call every component.
+// Answers commands and the library. It owns the listings that wait for the node, and the requests that wait for
+// another move to end. It may call every component.
 #pragma once
 #include <map>
 #include <optional>
@@ -42,6 +43,8 @@ public:
     void on_library(int socket, std::string_view request);
     PlacedFrame placed(Process&);
     void tell_askers();
+    // Takes up one request whose process has come to rest. Returns whether there was one.
+    bool resume_postponed();
     // True if `ps` had asked the node this.
     bool completes_listing(uint64_t query, std::string_view text);
 
@@ -51,6 +54,8 @@ private:
     void bring_home(Process&, Wish, bool by_balancer, std::string_view place);
     bool gives_up_handover(Asker&, Process&);
     void call_off(uint64_t client, HomePid);
+    [[nodiscard]] bool is_in_other_move(const Process&) const;
+    void postpone(uint64_t client, const AskFrame&);
     bool leads_to_own_node(uint64_t client, const AskFrame&);
     void order_checkpoint(uint64_t client, Process*);
     void tell_all(uint64_t client, bool with_protection);
@@ -59,7 +64,8 @@ private:
     [[nodiscard]] bool would_leave(const Process&) const;
     MovedFrame how_far(const Asker&);
 
-    std::map<uint64_t, Listed> listed_;  // By the id of the query for its usage on the node.
+    std::map<uint64_t, Listed> listed_;       // By the id of the query for its usage on the node.
+    std::map<uint64_t, AskFrame> postponed_;  // By client.
 };
 
 }  // namespace omx

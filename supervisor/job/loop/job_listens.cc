@@ -14,6 +14,7 @@ bool Job::tend_journeys() {
     has_news |= relay_.tend();
     control_server_.tell_askers();
     has_news |= orders_.tend();
+    has_news |= control_server_.resume_postponed();
     detacher_.settle_who_is_home();
     has_news |= driver_.has_work();
     driver_.run();
