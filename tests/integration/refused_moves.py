@@ -124,8 +124,14 @@ def case_a_move_to_a_node_waits_for_a_return_that_is_under_way(ctx):
             interrupted = start_waiting(beta.address)
             interrupted.send_signal(signal.SIGINT)
             script.ends(interrupted, -signal.SIGINT, err="called off")
+        else:
+            again = script.start("migrate", job.pid, "home")
+            script.ends(leaving, 125, err="called off")
+            leaving = start_waiting(address)
         gate.is_open.set()
         script.ends(returning, 0, out="is home")
+        if place == "beta":
+            script.ends(again, 0, out="is home")
         script.ends(leaving, 0, out="is on .* stood still")
         script.is_at(job.pid, place)
         script.ends(job, 0, out=rf"\A{checksum}\Z", err=r"\A\Z", given=b"\n")

@@ -177,7 +177,7 @@ def case_a_machine_whose_process_stays_away_leaves_only_with_consent(ctx):
 
 def case_a_job_within_a_job_is_started_by_a_members_copy_of_the_program(ctx):
     head, _ = two_members(ctx)
-    copy = shutil.copy(ctx.stage.omxsup, pathlib.Path(ctx.stage.directory, "omxsup-0123456789abcdef"))
+    copy = shutil.copy(ctx.stage.omxsup, pathlib.Path(ctx.stage.directory, "omxsup-" + 4 * "0123456789abcdef"))
     said = head.omxsup("run", "--wide", "sh", "-c", f"{copy} run --name inner sh -c '{copy} jobs --json; true'; true")
     ctx.expect("inner" in [job["name"] for job in json.loads(said)], said)
 
@@ -188,11 +188,9 @@ def case_a_hung_machine_is_not_asked_for_a_password(ctx):
         ssh = pathlib.Path(ctx.stage.directory, "ssh")
         script = ssh.read_text()
         ssh.write_text("#!/bin/sh\nexec sleep infinity\n")
-        terminals = [Terminal(ctx.stage, ["/usr/bin/env", *head.words("cluster", verb, "ws1")], patience_s=150)
-                     for verb in ("start", "upgrade")]
-        for terminal in terminals:
-            ctx.expect(terminal.wait_for("is not (started|upgraded): ssh has been silent"), terminal.transcript())
-            terminal.close()
+        terminal = Terminal(ctx.stage, ["/usr/bin/env", *head.words("cluster", "start", "ws1")], patience_s=100)
+        ctx.expect(terminal.wait_for("is not started: ssh has been silent"), terminal.transcript())
+        terminal.close()
         ssh.write_text(script)
 
 

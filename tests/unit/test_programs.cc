@@ -33,9 +33,9 @@ static bool holds_leak_checker(int file) { return sanitizer_of(file) == Sanitize
 
 TEST_CASE("debuggers and tracers are known by their names, wherever they are") {
     for (auto name : {"/usr/bin/gdb", "strace", "/opt/x/rr", "/usr/bin/lldb-14", "/usr/bin/perf_6.1", "./omxsup",
-                      "/home/user/.local/lib/omxsup/omxsup-0123456789abcdef"})
+                      "/home/user/.local/lib/omxsup/omxsup-0123456789ab"})
         CHECK_MESSAGE(traces_others(name), name);
-    for (auto name : {"/usr/bin/gdbm_dump", "/gdb/sh", "", "/", "perfect", "make"})
+    for (auto name : {"omxsup-bench", "/usr/bin/gdbm_dump", "/gdb/sh", "", "/", "perfect", "make"})
         CHECK_MESSAGE(!traces_others(name), name);
 }
 

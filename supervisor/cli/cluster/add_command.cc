@@ -57,14 +57,9 @@ Result<std::string> upgrade_one(const KeyStore& store, const ClusterAdmin& admin
     options.restart = AddOptions::Restart::if_different;
     options.on_progress = progress_of(member.name);
     auto places = admin.logins_of(member, options.service);
-    auto attempt = [&](bool may_prompt) {
-        options.may_prompt = may_prompt;
-        auto first = add_over_ssh(store, places.front(), options);
-        bool tries_other = !first && is_login_failure(first.error()) && places.size() > 1;
-        return tries_other ? add_over_ssh(store, places.back(), options) : first;
-    };
-    auto added = attempt(!has_terminal());
-    if (!added && added.error().code == kLoginFailed && has_terminal()) added = attempt(true);
+    auto added = add_over_ssh(store, places.front(), options);
+    if (!added && is_login_failure(added.error()) && places.size() > 1)
+        added = add_over_ssh(store, places.back(), options);
     if (added) return added->runs;
     if (added.error().code == kNodeFailed || added.error().code == kGuestsRemain) return std::unexpected(added.error());
     return fail(added.error().what + "; to log in another way, run `omxsup cluster add --restart USER@HOST`");

@@ -53,14 +53,17 @@ Status bring_all(bool is_silent) {
     raise_limit_of_files();
     std::map<HomePid, std::string> failures;
     std::set<std::string> saving_jobs;
+    std::set<HomePid> brought;
     std::vector<HomePid> left;
     for (bool has_asked = true; std::exchange(has_asked, false);) {
         left.clear();
         for (const auto& [pid, row] : collect_rows()) {
             bool is_home = row.placed.place == "home";
-            if (is_home && !would_leave(pid)) {
-                if (Reason::from_peer(row.placed.why).cause == Cause::shared_file)
-                    std::ignore = bring(pid);  // That cancels its return trip.
+            auto cause = Reason::from_peer(row.placed.why).cause;
+            // A job of release 0.4 tells only by this reason that a save will send the process back.
+            bool may_go_back = cause == Cause::saved && !brought.contains(pid);
+            if (is_home && !may_go_back && !would_leave(pid)) {
+                if (cause == Cause::shared_file) std::ignore = bring(pid);  // That cancels its return trip.
                 continue;
             }
             if (row.state == kNotAnswering) failures[pid] = fmt::format("process {} is {}", pid.value, row.placed.why);
@@ -70,6 +73,7 @@ Status bring_all(bool is_silent) {
             }
             has_asked = true;
             if (auto moved = bring(pid)) {
+                brought.insert(pid);
                 if (!is_silent && !is_home) say_it_moved(pid, "home", *moved);
             } else if (!moved.error().what.ends_with(kIsBeingSaved)) {
                 failures[pid] = moved.error().what;

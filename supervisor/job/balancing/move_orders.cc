@@ -36,9 +36,9 @@ void MoveOrders::start(const MoveOrder& order) {
     has_news_ = true;
 }
 
-bool MoveOrders::call_off(HomePid pid, uint64_t command) {
+bool MoveOrders::call_off(HomePid pid, std::optional<uint64_t> command) {
     auto order = orders_.find(pid);
-    if (order == orders_.end() || order->second.command != command) return false;
+    if (order == orders_.end() || (command && order->second.command != *command)) return false;
     if (order->second.has_begun()) return false;
     if (auto* p = table_.process(pid); p && p->state.is_remote() && order->second.has_asked_home)
         p->state.call_off_return();
@@ -51,9 +51,9 @@ const std::string* MoveOrders::target_of(HomePid pid) const {
     return order == orders_.end() ? nullptr : &order->second.node.address;
 }
 
-bool MoveOrders::is_moving_for_balancer(HomePid pid) const {
+bool MoveOrders::has_firm_order(HomePid pid) const {
     auto order = orders_.find(pid);
-    return order != orders_.end() && !order->second.command && order->second.has_begun();
+    return order != orders_.end() && (order->second.command || order->second.has_begun());
 }
 
 bool MoveOrders::tend() {

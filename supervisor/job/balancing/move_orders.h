@@ -43,13 +43,14 @@ public:
 
     void start(const MoveOrder&);
     // Only an order that has not begun to move its process ends. Returns whether there was one.
-    bool call_off(HomePid, uint64_t command);
+    // `command` says whose order it must be: 0 is the balancer, and none is anybody.
+    bool call_off(HomePid, std::optional<uint64_t> command);
     // It goes to this supervisor's node. A new fork must still be at its first stop.
     void leave_at_once(Process&, bool is_new_fork);
     // The node of the process's order, or null.
     [[nodiscard]] const std::string* target_of(HomePid) const;
-    // Whether an order of the balancer is past the point where it can be called off.
-    [[nodiscard]] bool is_moving_for_balancer(HomePid) const;
+    // Whether it has an order that a new one would not replace: a command's, or one of the balancer that has begun.
+    [[nodiscard]] bool has_firm_order(HomePid) const;
     void on_found(const NodeFound&);
     // `is_misdirected`: the supervisor that it was meant for has ended.
     void on_arrived(const Handover&, SupervisorId from, bool is_misdirected);

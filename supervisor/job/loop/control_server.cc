@@ -93,6 +93,7 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
     if (p && p->state.is_exiting()) return control_.refuse(client, "it is about to end");
     if (ask.wish == Wish::away && !ask.by_balancer && p && is_in_other_move(*p)) return postpone(client, ask);
+    if (ask.wish == Wish::home && (!ask.by_balancer || ask.place == kByOwnerOfHome)) call_off_waiting_moves(ask.pid);
     Asker asker{.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place,
                 .takes_over = ask.wish == Wish::detach && !ask.place.empty(), .has_pinned = p && p->balanced && !ask.by_balancer};
     if (ask.wish == Wish::away) {
@@ -124,12 +125,21 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
 // Such a move would undo a request to leave, or make it fail. A departure that a command has begun is joined instead.
 bool ControlServer::is_in_other_move(const Process& p) const {
     if (p.state.is_remote() && p.is_moving()) return true;
-    return requests_.is_requested(p.pid, Wish::home) || orders_.is_moving_for_balancer(p.pid);
+    return requests_.is_requested(p.pid, Wish::home) || orders_.has_firm_order(p.pid);
 }
 
 void ControlServer::postpone(uint64_t client, const AskFrame& ask) {
     postponed_[client] = ask;
     control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::under_way, .text = "its previous move is not over yet"});
+}
+
+// They were asked for earlier, and would undo a user's request to come home.
+void ControlServer::call_off_waiting_moves(HomePid pid) {
+    orders_.call_off(pid, std::nullopt);
+    auto is_its = [pid](const auto& each) { return each.second.pid == pid; };
+    for (const auto& each : postponed_)
+        if (is_its(each)) control_.refuse(each.first, Reason(Cause::called_off).text);
+    std::erase_if(postponed_, is_its);
 }
 
 bool ControlServer::resume_postponed() {
@@ -263,7 +273,9 @@ void ControlServer::answer_at_once(uint64_t client, const AskFrame& ask) {
 
 // A save sends processes back to their nodes afterwards.
 bool ControlServer::would_leave(const Process& p) const {
-    if (p.state.is_exiting() || !session_.is_up()) return false;
+    if (p.state.is_exiting()) return false;
+    if (const auto* target = orders_.target_of(p.pid); target && !target->empty()) return true;
+    if (!session_.is_up() && !group_.is_listed()) return false;
     if (p.state.is_remote() || p.departure || table_.keeps_all_at_home()) return true;
     return !p.state.is_wanted_home() && (!p.balanced || p.why.cause == Cause::saved);
 }

@@ -56,6 +56,7 @@ private:
     void call_off(uint64_t client, HomePid);
     [[nodiscard]] bool is_in_other_move(const Process&) const;
     void postpone(uint64_t client, const AskFrame&);
+    void call_off_waiting_moves(HomePid);
     bool leads_to_own_node(uint64_t client, const AskFrame&);
     void order_checkpoint(uint64_t client, Process*);
     void tell_all(uint64_t client, bool with_protection);
