@@ -88,6 +88,7 @@ static int serve(struct omx_call* call) {
     struct omx_name name;
     if (!(call->state & OMX_STATE_LOOKS_UP) || !find_name(has_directory ? (int32_t)f->rdi : AT_FDCWD, (const char*)path, &name)) return 0;
     if (!name.error && query == OMX_QUERY_OPEN) return omx_open(call, &name, second);
+    if (name.reader != OMX_ANY_READER && name.reader != omx_shared->pid) return 0;
     if (!name.error && query == OMX_QUERY_STAT) return name.facts.words[1] && omx_give_facts(call, second, &name.facts);
     if (!name.error && query == OMX_QUERY_ACCESS && (uint32_t)second != 0) return 0;
     call->result = name.error ? -name.error : query == OMX_QUERY_READLINK ? -EINVAL : 0;

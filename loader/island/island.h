@@ -46,7 +46,9 @@
 #define OMX_ISLAND_NEW_STATE (OMX_ISLAND_DATA + 40)
 
 #define OMX_NAMES 1024
-#define OMX_NAME_LONGEST 116
+#define OMX_NAME_LONGEST 112
+#define OMX_ANY_READER 0
+#define OMX_NO_READER (-1)
 
 #ifndef __ASSEMBLER__
 #include <stdint.h>
@@ -69,6 +71,7 @@ struct omx_name {
     uint32_t hash; /* omx_hash() of the path */
     uint16_t length; /* 0: none */
     uint16_t error; /* with which a question for it ends; 0: it is there, and no link */
+    int32_t reader; /* Only this process may look it up, because home knows that it has. Any may open it. */
     char path[OMX_NAME_LONGEST];
     struct omx_facts {
         uint64_t words[18]; /* struct stat; its second is the inode, 0: they aren't known */

@@ -42,8 +42,9 @@ std::string_view take_name(std::string_view& path) {
 }
 
 // It fails wherever the kernel would have to ask a file system.
-UniqueFd find_in_cache(int directory, std::string_view path) {
+UniqueFd find_in_cache(int directory, std::string_view path, LastLink last = LastLink::follow) {
     open_how how{.flags = kPathOnly, .resolve = RESOLVE_CACHED};
+    if (last == LastLink::keep) how.flags |= O_NOFOLLOW;
     std::string relative(path.substr(std::min(path.find_first_not_of('/'), path.size())));
     return UniqueFd(static_cast<int>(syscall(SYS_openat2, directory, relative.c_str(), &how, sizeof how)));
 }
@@ -166,7 +167,7 @@ bool stat_local_file(const std::string& path, struct stat& facts, MountView& mou
 }
 
 // Before Linux 6.10 even O_PATH raises an event, so only the directory is opened where no link is in the way.
-bool stat_without_event(const std::string& path, struct stat& facts, MountView& mounts) {
+bool stat_without_event(const std::string& path, struct stat& facts, MountView& mounts, LastLink last) {
     auto name = path.rfind('/') + 1;
     auto directory = find_local_file(path.substr(0, name), mounts);
     if (directory && own_automounts().manages(directory.get(), &path[name]))
@@ -174,17 +175,18 @@ bool stat_without_event(const std::string& path, struct stat& facts, MountView& 
     struct statx found{};
     constexpr int kFlags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC;
     if (!directory || statx(directory.get(), &path[name], kFlags, STATX_TYPE | STATX_MNT_ID, &found) < 0) return false;
-    if (S_ISLNK(found.stx_mode) || mounts.of_file(found).is_served) return stat_local_file(path, facts, mounts);
+    const bool leads_on = S_ISLNK(found.stx_mode) && last == LastLink::follow;
+    if (leads_on || mounts.of_file(found).is_served) return stat_local_file(path, facts, mounts);
     return fstatat(directory.get(), &path[name], &facts, kFlags) == 0;
 }
 
-bool stat_from_cache(const std::string& path, struct stat& facts) {
+bool stat_from_cache(const std::string& path, struct stat& facts, LastLink last) {
     constexpr std::string_view kRoot = "/root/";
     const auto inner = path.starts_with("/proc/") ? path.find(kRoot) : std::string::npos;
     MountView mounts;
     auto root = inner == std::string::npos ? UniqueFd(open("/", kPathOnly))
                                            : find_local_file(path.substr(0, inner + kRoot.size()), mounts);
-    auto found = find_in_cache(root.get(), inner == std::string::npos ? path : path.substr(inner + kRoot.size()));
+    auto found = find_in_cache(root.get(), inner == std::string::npos ? path : path.substr(inner + kRoot.size()), last);
     return found && cached_stat(found.get(), facts);
 }
 

@@ -32,10 +32,12 @@ UniqueFd find_local_file(const std::string& path, MountView&);
 // The same, and then opens it with `flags` if it is a regular file.
 UniqueFd open_local_file(const std::string& path, int flags, MountView&);
 bool stat_local_file(const std::string& path, struct stat&, MountView&);
+// Whether a link at the end of a path is followed.
+enum class LastLink : uint8_t { follow, keep };
 // The same, but it raises no inotify event for the file.
-bool stat_without_event(const std::string& path, struct stat&, MountView&);
+bool stat_without_event(const std::string& path, struct stat&, MountView&, LastLink = LastLink::follow);
 // A served file's attributes as the kernel has cached them. It fails if the lookup would need a server.
-bool stat_from_cache(const std::string& path, struct stat&);
+bool stat_from_cache(const std::string& path, struct stat&, LastLink = LastLink::follow);
 // Whether nothing on the way to this absolute path is served. The file need not exist.
 bool is_local_path(const std::string& path);
 

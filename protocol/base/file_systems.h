@@ -51,7 +51,7 @@ FileSystem file_system_of(int fd);
 bool has_file_server(std::string_view name, bool has_block_device);
 
 // Whether it belongs to the operating system, whose files are replaced by upgrades and are no job's data.
-inline bool is_system_path(std::string_view path) { return path.starts_with("/usr/"); }
+inline bool is_system_path(std::string_view path) { return path.starts_with("/usr/") || path == "/usr"; }
 
 std::chrono::nanoseconds age_of_change(const struct stat&);
 // False while a further change could get the same ctime, because stamps have the grain of a clock tick or of seconds.

@@ -101,7 +101,20 @@ struct NoteOpened {
     PinId pin = 0;
 };
 
-using FromNode = std::variant<FetchContent, NoteRead, NoteMapped, Release, NoteOpened>;
+// The node has answered a lookup of this absolute path.
+struct NoteLookup {
+    HomeTid tid;
+    bool follows = true;  // Whether a link at the end of the path was followed.
+    bool is_missing = false;
+    View path;
+};
+
+// The node has begun to list a directory.
+struct NoteListed {
+    FileReference directory;
+};
+
+using FromNode = std::variant<FetchContent, NoteRead, NoteMapped, Release, NoteOpened, NoteLookup, NoteListed>;
 
 inline FileKey key_of(const struct stat& facts, FileTraits traits) {
     return {.device = facts.st_dev,

@@ -100,7 +100,8 @@ private:
     NodeProcfs procfs_{link_, guests_, session_,
         {.file_of = std::bind_front(&GuestMappings::file_of, &mappings_)}};
     CachedFiles cached_files_{contents_, std::bind_front(&OneWayCalls::tell_message, &one_way_)};
-    MetadataCache metadata_{guests_, cached_files_, std::bind_front(&Journals::before_names, &journals_)};
+    MetadataCache metadata_{guests_, cached_files_, std::bind_front(&Journals::before_names, &journals_),
+        std::bind_front(&OneWayCalls::tell_message, &one_way_)};
     DescriptorCalls descriptors_{setup_.features, guests_, one_way_, delegations_};
     FileCalls files_{{guests_, contents_, one_way_, cached_files_, metadata_, descriptors_},
         {.restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); },

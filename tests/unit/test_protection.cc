@@ -62,14 +62,16 @@ CarriedCalls standing_in(const CallHead& call) {
 }  // namespace
 
 TEST_CASE("a call that nobody has classified counts as an effect") {
-    for (uint32_t nr : {SYS_mkdir, SYS_fsync, SYS_flock, SYS_sendto, SYS_wait4, SYS_fork, SYS_io_uring_enter, 9999})
+    for (uint32_t nr : {SYS_mknod, SYS_truncate, SYS_sendmsg, SYS_bind, SYS_wait4, SYS_fork, SYS_io_uring_enter, 9999})
         CHECK(class_of(nr, {}) == CallClass::barrier);
     CHECK(class_of(SYS_ioctl, {0, 0x12345}) == CallClass::barrier);
-    CHECK(class_of(SYS_fcntl, {0, F_SETLK}) == CallClass::barrier);
+    CHECK(class_of(SYS_fcntl, {0, F_SETLEASE}) == CallClass::barrier);
     CHECK(class_of(SYS_kill, {1, SIGTERM}) == CallClass::barrier);
     CHECK(class_of(SYS_kill, {1, 0}) == CallClass::repeatable);
     CHECK(class_of(SYS_openat, {0, 0, O_RDONLY | O_DIRECTORY}) == CallClass::opens);
-    for (uint64_t flag : {O_TRUNC, O_EXCL, O_TMPFILE}) CHECK(class_of(SYS_openat, {0, 0, flag}) == CallClass::barrier);
+    CHECK(class_of(SYS_sendto, {0, 0, 0, 0, 0x1000}) == CallClass::barrier);
+    CHECK(class_of(SYS_prlimit64, {1, RLIMIT_NOFILE, 0x1000}) == CallClass::barrier);
+    CHECK(class_of(SYS_renameat2, {0, 0, 0, 0, RENAME_EXCHANGE}) == CallClass::barrier);
 }
 
 TEST_CASE("periodic checkpoints keep within their share of the CPU time at every moment") {
@@ -173,7 +175,8 @@ TEST_CASE("an action is restored only if the checkpoint knows it, and nothing el
     image.threads[1].regs.orig_rax = SYS_rt_sigaction;
     image.threads[1].regs.rdi = SIGSEGV;
     ActionChanges changes(image, false);
-    CHECK(changes.can_restore(SIGINT));
-    for (int signal : {SIGPIPE, SIGSEGV, SIGUSR1, SIGFPE, 0, -1, 64 + SIGINT}) CHECK_FALSE(changes.can_restore(signal));
-    CHECK(ActionChanges(image, true).can_restore(SIGFPE));
+    for (int signal : {SIGINT, SIGUSR1, SIGFPE}) CHECK(changes.can_restore(signal));
+    for (int signal : {SIGPIPE, SIGSEGV, SIGCHLD, SIGTRAP, 0, -1, 64 + SIGINT})
+        CHECK_FALSE(changes.can_restore(signal));
+    for (int signal : {SIGCHLD, SIGTRAP}) CHECK(ActionChanges(image, true).can_restore(signal));
 }

@@ -10,51 +10,31 @@
 #include <filesystem>
 #include <thread>
 
-#include "supervisor/checkpoints/undo/undo_log.h"
+#include "tests/unit/logged_calls.h"
 
 using namespace omx;
 
 namespace {
 
-struct Deputy {
+struct Deputy : LoggedCalls {
     Deputy() { REQUIRE(write(file.get(), "old", 3) == 3); }
-    ~Deputy() { unlink(path.c_str()); }
-    Deputy(const Deputy&) = delete;
-    Deputy& operator=(const Deputy&) = delete;
 
-    // False if the call would expose the guest.
-    bool makes(uint32_t nr, const CallArgs& args, const std::function<void()>& meanwhile = [] {}) {
-        CallHead call{HomeTid(getpid()), nr, args};
-        if (!undo.admit(context, call, class_of(nr, args))) return false;
-        meanwhile();
-        result = syscall(nr, args[0], args[1], args[2]);
-        return undo.complete(context, call.tid, result);
-    }
     bool reopens(uint64_t flags, const std::function<void()>& meanwhile) {
         REQUIRE(makes(SYS_close, {static_cast<uint64_t>(file.release())}));
         bool is_undoable = makes(SYS_open, {std::bit_cast<uint64_t>(path.c_str()), flags, 0600}, meanwhile);
         file.reset(static_cast<int>(result));
         return is_undoable;
     }
-    // Only a descriptor that it has opened since the checkpoint can be closed again.
+    // The log keeps a copy of a descriptor from before the checkpoint when that is closed.
     void opens_anew() {
         file.reset();
         REQUIRE(makes(SYS_open, {std::bit_cast<uint64_t>(path.c_str()), O_WRONLY | O_APPEND}));
         file.reset(static_cast<int>(result));
     }
-    bool writes(int fd) { return makes(SYS_write, {static_cast<uint64_t>(fd), std::bit_cast<uint64_t>(&"new"), 3}); }
     [[nodiscard]] uintmax_t size() const { return std::filesystem::file_size(path); }
 
-    std::string path = fmt::format("{}/omxsup-undo-{}", std::filesystem::temp_directory_path().string(), getpid());
+    std::string path = directory / "file";
     UniqueFd file{open(path.c_str(), O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600)};
-    UniqueFd pidfd{static_cast<int>(syscall(SYS_pidfd_open, getpid(), 0))};
-    std::unique_ptr<Loop> loop = Loop::make().value();
-    PrivateFiles private_files{*loop, [] {}};
-    HolderScan scan;
-    FileSharers sharers;
-    UndoLog::Context context{HomePid(getpid()), pidfd.get(), private_files, scan, sharers, false};
-    UndoLog undo;
-    int64_t result = 0;  // Of the last call.
 };
 
 }  // namespace
@@ -138,9 +118,6 @@ TEST_CASE_FIXTURE(Deputy, "another open does not hide behind the guest's own") {
 
 TEST_CASE_FIXTURE(Deputy, "an open that has created its file after all is an effect") {
     opens_anew();
-    struct stat seen{};
-    REQUIRE(fstat(file.get(), &seen) == 0);
-    REQUIRE(undo.expect_existing(HomeTid(getpid()), path, seen));
     SUBCASE("the file stays") {
         CHECK(reopens(O_WRONLY | O_CREAT, [] {}));
     }

@@ -158,6 +158,8 @@ CallOutcome FileCalls::list(Thread& t, const GuestCall& call, OpenFile& file) {
         bytes += entry.bytes, next = entry.next;
     if ((bytes == 0 && !rest.empty()) || t.process->memory.write(GuestAddr(call.args[1]), rest.first(bytes)) != bytes)
         return {};
+    if (*file.offset == 0 && !is_system_path(inner_path_of(file.cached->path)))
+        one_way_.tell_message(cache::NoteListed{{file.cached->pin, t.tid, descriptor_in(call)}});
     *file.offset += static_cast<int64_t>(bytes);
     if (bytes) tell_offset(t, call, file, static_cast<int64_t>(next));
     // This is the last offset on btrfs. The call that finds the end moves it once more, so home has to make that call.

@@ -5,6 +5,7 @@
 
 #include <climits>
 
+#include "protocol/base/file_systems.h"
 #include "protocol/metadata/container_paths.h"
 #include "remote/files/cache/cached_files.h"
 #include "remote/process/records/guest_registry.h"
@@ -70,6 +71,26 @@ std::string_view MetadataCache::start_of(Process& p, const NameQuestion& questio
     return file && file->moves == moves_ && container_root_of(file->path) == p.names_root ? file->path : std::string_view();
 }
 
+// Home hears of the lookup, and the guest's island may then answer it again.
+void MetadataCache::publish(Thread& t, const NameQuestion& question, const std::string& path, const NameTree::Found& found, uint16_t error) {
+    const auto& p = *t.process;
+    const auto inner_path = inner_path_of(path);
+    const bool is_system = is_system_path(inner_path);
+    const bool is_direct = !found.through_link && found.kind != NameKind::link;
+    // Home hears of the open itself, which is enough if no link has led to the file.
+    if (!is_system && question.opens && !error && is_direct) return;
+    if (!is_system) notes_.report(p.pid, {t.tid, question.follows, error != 0, as_view(inner_path)});
+    if (!p.names_root.empty() || !is_direct) return;
+    const auto pinned = files_.find(found.pin);
+    const bool facts_may_change = found.pin && (!pinned || pinned->traits.is_stamped_by_reads);
+    board_.put(path, error, facts_may_change ? nullptr : found.facts, is_system ? OMX_ANY_READER : p.pid.value);
+}
+
+void MetadataCache::forget_lookups(const Process& p) {
+    notes_.forget(p.pid);
+    board_.exclude(p.pid.value);
+}
+
 MetadataCache::Lookup MetadataCache::look_up(Thread& t, uint32_t nr, const CallArgs& args) {
     auto& p = *t.process;
     if (!p.names_from || p.frozen) return {};
@@ -91,10 +112,8 @@ MetadataCache::Lookup MetadataCache::look_up(Thread& t, uint32_t nr, const CallA
     if (found.kind == NameKind::unknown) return {};
     uint16_t error = found.kind != NameKind::nothing ? 0 : found.through_file ? ENOTDIR : ENOENT;
     auto pinned = files_.find(found.pin);
-    bool facts_may_change = found.pin && (!pinned || pinned->traits.is_stamped_by_reads);
-    if (const auto& from = *p.names_from; !path.starts_with('/') && question->directory < 0 && !from.empty())
-        path = (from == "/" ? from : from + "/") + path;
-    if (p.names_root.empty() && !found.through_link && found.kind != NameKind::link) board_.put(path, error, facts_may_change ? nullptr : found.facts);
+    if (const auto from = start_of(p, *question); !path.starts_with('/')) path = fmt::format("{}/{}", from == "/" ? "" : from, path);
+    publish(t, *question, path, found, error);
     if (error) return {-int64_t{error}};
     switch (question->wants) {
         case NameQuestion::Wants::no_more: return {.pin = found.pin};
@@ -114,7 +133,16 @@ MetadataCache::Lookup MetadataCache::look_up(Thread& t, uint32_t nr, const CallA
 }
 
 void MetadataCache::join(GuestRegistry& registry) {
-    registry.add({.forget = [](Process& p, ProgramEnd) { p.names_from.reset(); }});
+    // Home begins a new record of lookups at each checkpoint.
+    const auto quiesce = [this](Process& p, const MigrationState&) {
+        forget_lookups(p);
+        return Status();
+    };
+    const auto forget = [this](Process& p, ProgramEnd) {
+        forget_lookups(p);
+        p.names_from.reset();
+    };
+    registry.add({.quiesce = quiesce, .forget = forget});
 }
 
 }  // namespace omx

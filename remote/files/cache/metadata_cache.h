@@ -6,6 +6,7 @@
 
 #include "protocol/metadata/messages.h"
 #include "protocol/metadata/name_tree.h"
+#include "remote/files/cache/lookup_notes.h"
 #include "remote/files/cache/name_board.h"
 #include "remote/process/records/guest.h"
 
@@ -19,8 +20,8 @@ public:
     };
 
     // `before_names` is called before home's news is applied, with whether directories have moved.
-    MetadataCache(Guests& guests, CachedFiles& files, std::function<void(bool)> before_names)
-        : guests_(guests), files_(files), before_names_(std::move(before_names)) {}
+    MetadataCache(Guests& guests, CachedFiles& files, std::function<void(bool)> before_names, LookupNotes::Tell tell)
+        : guests_(guests), files_(files), before_names_(std::move(before_names)), notes_(std::move(tell)) {}
 
     void join(GuestRegistry&);
     void on_names(const NamesFrame&);
@@ -33,11 +34,14 @@ public:
 
 private:
     std::string_view start_of(Process&, const NameQuestion&) const;
+    void publish(Thread&, const NameQuestion&, const std::string& path, const NameTree::Found&, uint16_t error);
+    void forget_lookups(const Process&);
 
     Guests& guests_;
     CachedFiles& files_;
     std::function<void(bool)> before_names_;
 
+    LookupNotes notes_;
     NameTree names_;
     NameBoard board_;
     uint64_t moves_ = 0;

@@ -1,4 +1,5 @@
 #include "remote/files/cache/name_board.h"
+#include "protocol/base/file_systems.h"
 #include <algorithm>
 #include <atomic>
 #include <bit>
@@ -36,6 +37,10 @@ void overwrite(omx_name& name, const omx_name& content) {
     std::memcpy(reinterpret_cast<char*>(&name) + kRest, reinterpret_cast<const char*>(&content) + kRest, sizeof name - kRest);
     changes.store(now + 2, std::memory_order_release);
 }
+
+void set_reader(omx_name& name, pid_t reader) {
+    if (reader != OMX_NO_READER) std::atomic_ref(name.reader).store(reader, std::memory_order_relaxed);
+}
 }  // namespace
 
 void NameBoard::place(std::string_view path, omx_name content) {
@@ -45,17 +50,23 @@ void NameBoard::place(std::string_view path, omx_name content) {
     auto first = static_cast<uint16_t>(content.hash % OMX_NAMES), second = static_cast<uint16_t>((content.hash ^ 1) % OMX_NAMES);
     auto holds = [&](uint16_t at) { return std::string_view(names_[at].path, names_[at].length) == path; };
     auto at = holds(first) || (names_[first].length == 0 && !holds(second)) ? first : second;
-    if (holds(at) && (names_[at].pin || !content.pin)) return;
+    if (holds(at) && (names_[at].pin || !content.pin)) return set_reader(names_[at], content.reader);
     if (names_[at].length == 0) used_.push_back(at);
     overwrite(names_[at], content);
 }
 
-void NameBoard::put(std::string_view path, uint16_t error, const struct stat* facts) {
-    place(path, {.error = error, .facts = facts ? std::bit_cast<omx_name::omx_facts>(*facts) : omx_name::omx_facts{}});
+void NameBoard::put(std::string_view path, uint16_t error, const struct stat* facts, pid_t reader) {
+    place(path, {.error = error, .reader = reader, .facts = facts ? std::bit_cast<omx_name::omx_facts>(*facts) : omx_name::omx_facts{}});
 }
 
 void NameBoard::put_file(std::string_view path, const struct stat& facts, PinId pin, uint64_t content_at) {
-    place(path, {.facts = std::bit_cast<omx_name::omx_facts>(facts), .pin = pin, .content_at = content_at});
+    const pid_t reader = is_system_path(path) ? OMX_ANY_READER : OMX_NO_READER;
+    place(path, {.reader = reader, .facts = std::bit_cast<omx_name::omx_facts>(facts), .pin = pin, .content_at = content_at});
+}
+
+void NameBoard::exclude(pid_t reader) {
+    for (const auto at : used_)
+        if (names_[at].reader == reader) std::atomic_ref(names_[at].reader).store(OMX_NO_READER, std::memory_order_relaxed);
 }
 
 void NameBoard::erase_if(const std::function<bool(const omx_name&)>& is_void) {

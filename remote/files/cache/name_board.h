@@ -17,7 +17,9 @@ public:
     // Of this process; nullptr: there are no islands, and nothing is kept.
     explicit NameBoard(omx_news* news = nullptr) : names_(news ? news->names : nullptr) {}
     // `path` leads through no link. `error`: with which every question for it ends (ENOENT, ENOTDIR); 0: it is there, perhaps with facts.
-    void put(std::string_view path, uint16_t error, const struct stat* facts = nullptr);
+    void put(std::string_view path, uint16_t error, const struct stat* facts = nullptr, pid_t reader = OMX_ANY_READER);
+    // The process has to ask the worker again for the names that were put here for it alone.
+    void exclude(pid_t reader);
     // The same for a pinned file that islands may open, whose content lies there in the worker's file.
     void put_file(std::string_view path, const struct stat& facts, PinId, uint64_t content_at);
     // Islands may no longer open those files. Without an argument, none at all.

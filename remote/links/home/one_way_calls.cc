@@ -63,8 +63,10 @@ void OneWayCalls::tell_latest(OneWayCall call) {
 void OneWayCalls::tell_message(const cache::FromNode& message) {
     if (calls_to_tell_.empty() || calls_to_tell_.back().nr != kCacheMessages)
         tell_later({.nr = kCacheMessages, .args = {}, .patience = OneWayCall::kPatienceOfOpens});
-    const bool can_wait =
-        std::holds_alternative<cache::NoteMapped>(message) || std::holds_alternative<cache::NoteOpened>(message);
+    const auto is_note = []<class Message>(const Message&) {
+        return codec::OneOf<Message, cache::NoteMapped, cache::NoteOpened, cache::NoteLookup, cache::NoteListed>;
+    };
+    const bool can_wait = std::visit(is_note, message);
     if (!can_wait) calls_to_tell_.back().patience = 0;
     codec::append(calls_to_tell_.back().body, message);
 }

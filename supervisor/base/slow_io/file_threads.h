@@ -11,7 +11,14 @@
 namespace omx {
 
 // Queues of work that belongs to no single server. No device has these numbers.
-enum : uint64_t { kOutputWriter = 1ULL << 63, kOutputWaiter, kMessageWriter, kSettingsReader, kLandlockWalker };
+enum : uint64_t {
+    kOutputWriter = 1ULL << 63,
+    kOutputWaiter,
+    kMessageWriter,
+    kSettingsReader,
+    kLandlockWalker,
+    kNameChecker
+};
 
 class FileThreads {
 public:

@@ -3,13 +3,16 @@
 #include <fcntl.h>
 #include <linux/prctl.h>
 #include <sched.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
 
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/remote_memory.h"
+#include "supervisor/checkpoints/effects/file_calls.h"
 
 namespace omx {
 namespace {
@@ -36,6 +39,19 @@ constexpr uint32_t kRepeatable[] = {
 
 constexpr uint32_t kWithTheirDescriptor[] = {
     SYS_read, SYS_readv, SYS_write, SYS_writev, SYS_recvfrom, SYS_sendto, SYS_wait4, SYS_waitid, SYS_rt_sigtimedwait};
+
+constexpr uint32_t kMakingObjects[] = {
+    SYS_pipe, SYS_pipe2, SYS_socket, SYS_socketpair, SYS_eventfd, SYS_eventfd2, SYS_epoll_create, SYS_epoll_create1,
+    SYS_timerfd_create, SYS_memfd_create};
+
+constexpr uint32_t kUsingObjects[] = {
+    SYS_epoll_ctl, SYS_epoll_wait, SYS_epoll_pwait, SYS_epoll_pwait2, SYS_timerfd_settime, SYS_recvfrom, SYS_shutdown,
+    SYS_getsockopt};
+
+// Through inotify, or because a file that is open for writing cannot be executed.
+constexpr uint32_t kNoticingOpenFiles[] = {
+    SYS_poll, SYS_ppoll, SYS_select, SYS_pselect6, SYS_epoll_wait, SYS_epoll_pwait, SYS_epoll_pwait2, SYS_execve,
+    SYS_execveat};
 // clang-format on
 
 CallClass of_fcntl(uint32_t command) {
@@ -53,14 +69,18 @@ CallClass of_fcntl(uint32_t command) {
         case F_SETFD:
         case F_SETFL:
             return sets_flags;
+        case F_SETPIPE_SZ:
+        case F_ADD_SEALS:
+            return uses_object;
         default:
             return barrier;
     }
 }
 
-CallClass of_ioctl(Effect effect) {
+CallClass of_ioctl(const CallArgs& args) {
+    const auto effect = effect_of_ioctl(args);
     if (effect == Effect::asks_terminal) return unrelated;
-    if (effect == Effect::sets_close_on_exec) return sets_flags;
+    if (effect == Effect::sets_close_on_exec || static_cast<uint32_t>(args[1]) == FIONBIO) return sets_flags;
     return effect == Effect::counts_input ? repeatable : barrier;
 }
 
@@ -77,22 +97,18 @@ CallClass of_prctl(uint64_t option) {
     return option == PR_GET_NAME || option == PR_GET_DUMPABLE || option == PR_CAPBSET_READ ? unrelated : barrier;
 }
 
-// With O_CREAT the path is looked at first, because it may be /dev/null.
-CallClass of_open(uint64_t flags) {
-    bool truncates_unseen_file = (flags & O_TRUNC) && !(flags & O_CREAT);
-    return truncates_unseen_file || (flags & (O_EXCL | (O_TMPFILE & ~O_DIRECTORY))) ? barrier : opens;
+// The other limits also change how omxsup treats the process.
+CallClass of_limit(uint64_t resource) {
+    const auto which = static_cast<uint32_t>(resource);
+    return which == RLIMIT_NOFILE || which == RLIMIT_STACK || which == RLIMIT_CORE ? changes_process : barrier;
 }
 
 CallClass by_arguments(uint32_t nr, const CallArgs& args) {
     switch (nr) {
-        case SYS_open:
-            return of_open(args[1]);
-        case SYS_openat:
-            return of_open(args[2]);
         case SYS_fcntl:
             return of_fcntl(static_cast<uint32_t>(args[1]));
         case SYS_ioctl:
-            return of_ioctl(effect_of_ioctl(args));
+            return of_ioctl(args);
         case SYS_prctl:
             return of_prctl(args[0]);
         case SYS_futex:
@@ -104,7 +120,12 @@ CallClass by_arguments(uint32_t nr, const CallArgs& args) {
         case SYS_rt_sigaction:  // With the last argument, the node reports a handler that has been used up.
             return args[1] || args[5] == 1 ? barrier : unrelated;
         case SYS_prlimit64:
-            return args[2] ? barrier : unrelated;
+            if (!args[2]) return unrelated;
+            return static_cast<pid_t>(args[0]) == 0 ? of_limit(args[1]) : barrier;
+        case SYS_setrlimit:
+            return of_limit(args[0]);
+        case SYS_sendto:
+            return args[4] ? barrier : uses_object;
         case SYS_kill:
             return static_cast<int>(args[1]) ? barrier : repeatable;
         default:
@@ -131,7 +152,23 @@ CallClass class_of(uint32_t nr, const CallArgs& args) {
         case SYS_dup2:
         case SYS_dup3:
             return duplicates;
+        case SYS_fsync:
+        case SYS_fdatasync:
+        case SYS_sync_file_range:
+            return syncs;
+        case SYS_connect:
+            return connects;
+        case SYS_chdir:
+        case SYS_fchdir:
+        case SYS_umask:
+            return changes_process;
         default:
+            if (const auto flags = open_flags_of(nr, args))
+                return (*flags & O_TMPFILE) == O_TMPFILE ? makes_object : opens;
+            if (const auto kind = file_call_of(nr, args); kind > FileCall::opens && kind != FileCall::writes)
+                return changes_file;
+            if (std::ranges::count(kMakingObjects, nr)) return makes_object;
+            if (std::ranges::count(kUsingObjects, nr)) return uses_object;
             if (std::ranges::count(kUnrelated, nr)) return unrelated;
             return std::ranges::count(kRepeatable, nr) ? repeatable : by_arguments(nr, args);
     }
@@ -149,6 +186,8 @@ bool can_be_carried(uint32_t nr, const CallArgs& args) {
 }
 
 bool stays_with_its_descriptor(uint32_t nr) { return std::ranges::count(kWithTheirDescriptor, nr) > 0; }
+
+bool may_notice_open_file(uint32_t nr) { return std::ranges::contains(kNoticingOpenFiles, nr); }
 
 bool is_only_checked_at_home(uint32_t nr) {
     return nr == SYS_process_vm_readv || nr == SYS_process_vm_writev || nr == SYS_get_robust_list;

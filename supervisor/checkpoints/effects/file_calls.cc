@@ -1,47 +1,56 @@
 #include "supervisor/checkpoints/effects/file_calls.h"
 
-#include <fcntl.h>
+#include <linux/fs.h>
 #include <sys/syscall.h>
 
 #include <algorithm>
 #include <filesystem>
 
-#include "loader/os/local_files.h"
 #include "protocol/base/words.h"
+#include "protocol/syscalls/heap_arena.h"
 
 namespace omx {
 namespace {
 
-// A path is given by the index of its argument. In a call with "at", its directory is the argument before it.
+// Arguments are given by their index. In a call with "at", a path's directory is the argument before it.
 struct FileCallRow {
     uint32_t nr;
     FileCall kind;
-    int path = -1, second_path = -1;
+    LastLink last = LastLink::follow;
+    int path = -1;
     bool is_at = false;
+    int flags = -1;  // They may have AT_SYMLINK_NOFOLLOW.
+    int second_path = -1;
 };
 
 constexpr auto kFileCalls = [] {
     using enum FileCall;
+    using enum LastLink;
+    constexpr bool kAt = true, kPlain = false;
     return std::to_array<FileCallRow>({
         // clang-format off
-        {SYS_open, opens, 0}, {SYS_creat, opens, 0}, {SYS_openat, opens, 1, -1, true},
-        {SYS_mkdir, claims_name, 0}, {SYS_mkdirat, claims_name, 1, -1, true},
-        {SYS_link, claims_name, 1}, {SYS_linkat, claims_name, 3, -1, true},
-        {SYS_symlink, claims_name, 1}, {SYS_symlinkat, claims_name, 2, -1, true},
-        {SYS_chmod, changes_named_file, 0}, {SYS_fchmodat, changes_named_file, 1, -1, true},
-        {SYS_chown, changes_named_file, 0}, {SYS_lchown, changes_named_file, 0},
-        {SYS_fchownat, changes_named_file, 1, -1, true},
-        {SYS_utime, changes_named_file, 0}, {SYS_utimes, changes_named_file, 0},
-        {SYS_utimensat, changes_named_file, 1, -1, true},
-        {SYS_setxattr, changes_named_file, 0},
-        {SYS_unlink, removes_name, 0}, {SYS_unlinkat, removes_name, 1, -1, true}, {SYS_rmdir, removes_name, 0},
-        {SYS_rename, renames, 0, 1}, {SYS_renameat, renames, 1, 3, true},
-        {SYS_renameat2, renames, 1, 3, true},
+        {SYS_stat, looks_up, follow, 0}, {SYS_lstat, looks_up, keep, 0}, {SYS_newfstatat, looks_up, follow, 1, kAt, 3},
+        {SYS_statx, looks_up, follow, 1, kAt, 2}, {SYS_access, looks_up, follow, 0},
+        {SYS_faccessat, looks_up, follow, 1, kAt}, {SYS_faccessat2, looks_up, follow, 1, kAt, 3},
+        {SYS_readlink, looks_up, keep, 0}, {SYS_readlinkat, looks_up, keep, 1, kAt}, {SYS_execve, looks_up, follow, 0},
+        {SYS_execveat, looks_up, follow, 1, kAt, 4}, {SYS_chdir, looks_up, follow, 0},
+        {SYS_open, opens, follow, 0}, {SYS_creat, opens, follow, 0}, {SYS_openat, opens, follow, 1, kAt},
+        {SYS_mkdir, makes_name, keep, 0}, {SYS_mkdirat, makes_name, keep, 1, kAt},
+        {SYS_symlink, makes_name, keep, 1}, {SYS_symlinkat, makes_name, keep, 2, kAt},
+        {SYS_link, links, keep, 0, kPlain, -1, 1}, {SYS_linkat, links, keep, 1, kAt, -1, 3},
+        {SYS_chmod, changes_named_file, follow, 0}, {SYS_fchmodat, changes_named_file, follow, 1, kAt},
+        {SYS_chown, changes_named_file, follow, 0}, {SYS_lchown, changes_named_file, keep, 0},
+        {SYS_fchownat, changes_named_file, follow, 1, kAt, 4},
+        {SYS_utime, changes_named_file, follow, 0}, {SYS_utimes, changes_named_file, follow, 0},
+        {SYS_utimensat, changes_named_file, follow, 1, kAt, 3}, {SYS_setxattr, changes_named_file, follow, 0},
+        {SYS_unlink, removes_name, keep, 0}, {SYS_unlinkat, removes_name, keep, 1, kAt},
+        {SYS_rmdir, removes_name, keep, 0},
+        {SYS_rename, renames, keep, 0, kPlain, -1, 1}, {SYS_renameat, renames, keep, 1, kAt, -1, 3},
+        {SYS_renameat2, renames, keep, 1, kAt, -1, 3},
         {SYS_write, writes}, {SYS_writev, writes}, {SYS_pwrite64, writes}, {SYS_pwritev, writes}, {SYS_lseek, seeks},
         {SYS_sendfile, copies}, {SYS_copy_file_range, copies}, {SYS_ftruncate, resizes}, {SYS_fallocate, resizes},
         {SYS_fchmod, changes_attributes}, {SYS_fchown, changes_attributes}, {SYS_fsetxattr, changes_attributes},
-        {SYS_fsync, syncs}, {SYS_fdatasync, syncs}, {SYS_sync_file_range, syncs},
-        {SYS_close, closes}, {SYS_flock, locks},
+        {SYS_fremovexattr, changes_attributes}, {SYS_flock, locks},
         // clang-format on
     });
 }();
@@ -49,6 +58,13 @@ constexpr auto kFileCalls = [] {
 FileCallRow row_of_file_call(uint32_t nr) {
     const auto* found = std::ranges::find(kFileCalls, nr, &FileCallRow::nr);
     return found == kFileCalls.end() ? FileCallRow{nr, FileCall::none} : *found;
+}
+
+LastLink last_link_of(const FileCallRow& row, const CallArgs& args) {
+    const auto open_flags = open_flags_of(row.nr, args).value_or(0);
+    const bool is_exclusive = (open_flags & O_CREAT) && (open_flags & O_EXCL);
+    const bool has_flag = row.flags >= 0 && (args.at(static_cast<size_t>(row.flags)) & AT_SYMLINK_NOFOLLOW);
+    return has_flag || is_exclusive || (open_flags & O_NOFOLLOW) ? LastLink::keep : row.last;
 }
 
 bool names_lock(std::string_view path) {
@@ -68,55 +84,96 @@ bool makes_read_only(uint32_t nr, const CallArgs& args) {
     return nr == SYS_openat && (args[2] & O_CREAT) && !(args[3] & S_IWUSR);
 }
 
+std::string link_to_directory(HomeTid tid, int directory) {
+    return directory == AT_FDCWD ? fmt::format("/proc/{}/cwd", tid.value)
+                                 : fmt::format("/proc/{}/fd/{}", tid.value, directory);
+}
+
 }  // namespace
 
+std::string CallPath::through_proc(HomeTid tid, bool has_own_root) const {
+    if (!text.starts_with('/')) return fmt::format("{}/{}", link_to_directory(tid, directory), text);
+    return has_own_root ? fmt::format("/proc/{}/root{}", tid.value, text) : text;
+}
+
+std::string CallPath::absolute(HomeTid tid, bool has_own_root) const {
+    if (text.starts_with('/')) return text;
+    std::error_code error;
+    std::string start = std::filesystem::read_symlink(link_to_directory(tid, directory), error);
+    if (!start.starts_with('/')) return {};
+    if (has_own_root) {
+        // After a chroot within our mount namespace, the kernel shows us the path from our own root.
+        const std::string root = std::filesystem::read_symlink(fmt::format("/proc/{}/root", tid.value), error);
+        if (root != "/" && start.starts_with(root)) start.erase(0, root.size());
+    }
+    return fmt::format("{}/{}", start == "/" ? "" : start, text);
+}
+
 FileCall file_call_of(uint32_t nr, const CallArgs& args) {
-    if (nr == SYS_renameat2 && static_cast<uint32_t>(args[4])) return FileCall::none;
-    if ((nr == SYS_open || nr == SYS_openat) && (args[nr == SYS_open ? 1 : 2] & O_EXCL)) return FileCall::claims_name;
-    if (makes_read_only(nr, args)) return FileCall::none;
+    const auto command = static_cast<uint32_t>(args[1]);
+    const bool sets_lock =
+        command == F_SETLK || command == F_SETLKW || command == F_OFD_SETLK || command == F_OFD_SETLKW;
+    if (nr == SYS_fcntl && sets_lock) return FileCall::locks;
+    if (nr == SYS_ioctl && command == FICLONE) return FileCall::copies;
+    if (nr == SYS_renameat2 && (static_cast<uint32_t>(args[4]) & ~uint32_t{RENAME_NOREPLACE})) return FileCall::none;
     return nr == SYS_utimensat && !args[1] ? FileCall::changes_attributes : row_of_file_call(nr).kind;
+}
+
+std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs& args) {
+    if (nr == SYS_creat) return O_WRONLY | O_CREAT | O_TRUNC;
+    return nr == SYS_open || nr == SYS_openat ? std::optional(args[nr == SYS_openat ? 2 : 1]) : std::nullopt;
 }
 
 int changed_descriptor(const CallHead& call) {
     return static_cast<int>(call.args[call.nr == SYS_copy_file_range ? 2 : 0]);
 }
 
-int copied_descriptor(const CallHead& call) { return static_cast<int>(call.args[call.nr == SYS_sendfile ? 1 : 0]); }
+int copied_descriptor(const CallHead& call) {
+    if (call.nr == SYS_ioctl) return static_cast<int>(call.args[2]);
+    return static_cast<int>(call.args[call.nr == SYS_sendfile ? 1 : 0]);
+}
 
-std::vector<std::string> paths_changed_by(const HomeCall& call) {
-    constexpr uint64_t kFirstAddress = 1 << 16;
-    auto row = row_of_file_call(call.nr);
-    std::vector<std::string> paths;
+std::vector<CallPath> paths_of(const HomeCall& call, const std::function<const char*(uint64_t)>& text_at) {
+    const auto row = row_of_file_call(call.nr);
+    std::vector<CallPath> paths;
     for (int index : {row.path, row.second_path}) {
         if (index < 0) break;
-        auto at = static_cast<size_t>(index);
-        if (call.deputy.at(at) < kFirstAddress) return {};
-        int directory = row.is_at ? static_cast<int>(call.guest.at(at - 1)) : AT_FDCWD;
-        auto start = directory == AT_FDCWD ? "cwd" : fmt::format("fd/{}", directory);
-        std::error_code may_be_absolute;
-        auto path = std::filesystem::read_symlink(fmt::format("/proc/{}/{}", call.tid.value, start), may_be_absolute) /
-                    std::bit_cast<const char*>(call.deputy.at(at));
-        path = path.lexically_normal();
-        paths.push_back((path.has_filename() ? path : path.parent_path()).string());
+        const auto at = static_cast<size_t>(index);
+        const char* text = text_at(call.deputy.at(at));
+        if (!text || !*text) return {};
+        const int directory = row.is_at ? static_cast<int>(call.guest.at(at - 1)) : AT_FDCWD;
+        paths.push_back({directory, text, last_link_of(row, call.guest)});
     }
     return paths;
 }
 
-std::optional<bool> name_exists(HomeTid tid, const std::string& path) {
-    constexpr int kFlags = AT_SYMLINK_NOFOLLOW | AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT;
-    const std::filesystem::path seen = fmt::format("/proc/{}/root{}", tid.value, path);
-    MountView mounts(tid);
-    auto directory = find_local_file(seen.parent_path(), mounts);
-    struct statx facts{};
-    if (directory && statx(directory.get(), seen.filename().c_str(), kFlags, 0, &facts) == 0) return true;
-    return errno == ENOENT ? std::optional(false) : std::nullopt;
+std::vector<CallPath> paths_of(const CallHead& head, View body) {
+    if (row_of_file_call(head.nr).path < 0) return {};
+    HeapArena arena;
+    const auto call = decode_call(body, arena);
+    if (!call || arena.has_partial_buffer()) return {};
+    return paths_of(*call, [&](uint64_t address) { return as_chars(arena.from(address)).data(); });
+}
+
+// Programs take locks and consume inputs by making and removing names.
+bool may_be_made_twice(uint32_t nr, const CallArgs& args) {
+    using enum FileCall;
+    const auto kind = file_call_of(nr, args);
+    const bool is_exclusive =
+        (open_flags_of(nr, args).value_or(0) & O_EXCL) || (nr == SYS_renameat2 && static_cast<uint32_t>(args[4]));
+    const bool is_listed = kind == opens || kind == changes_named_file || (kind >= renames && kind != locks);
+    return is_listed && !is_exclusive && !makes_read_only(nr, args);
+}
+
+bool is_kernels_path(std::string_view path) {
+    return path.starts_with("/proc/") || path.starts_with("/sys/") || path.starts_with("/memfd:") ||
+           (path.starts_with("/dev/") && !path.starts_with("/dev/shm/"));
 }
 
 bool may_be_changed_twice(std::string_view path) {
     while (path.ends_with('/')) path.remove_suffix(1);
-    bool is_kernels = path.starts_with("/proc/") || path.starts_with("/sys/") || path.starts_with("/memfd:") ||
-                      (path.starts_with("/dev/") && !path.starts_with("/dev/shm/"));
-    return path.starts_with('/') && !is_kernels && !names_lock(path) && !names_lock(path.substr(0, path.rfind('/')));
+    return path.starts_with('/') && !is_kernels_path(path) && !names_lock(path) &&
+           !names_lock(path.substr(0, path.rfind('/')));
 }
 
 }  // namespace omx

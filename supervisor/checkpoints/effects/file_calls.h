@@ -1,41 +1,60 @@
-// The calls whose only effect is on files, which recover = "repeat" lets a process make twice.
+// What a call does to files, and which paths it names.
 #pragma once
+#include <fcntl.h>
+
+#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "loader/os/local_files.h"
 #include "protocol/syscalls/marshal.h"
 
 namespace omx {
 
 enum class FileCall : uint8_t {
     none,
+    looks_up,
     opens,
-    changes_named_file,
-    claims_name,   // It fails if the name exists, so it may take a lock.
-    removes_name,  // It may release one, or consume an input that a second run needs.
+    changes_named_file,  // Its attributes.
+    makes_name,          // A directory or a symbolic link.
+    links,
+    removes_name,
     renames,
     writes,  // The following ones have a descriptor.
     seeks,
     copies,
     resizes,
     changes_attributes,
-    syncs,
-    closes,
     locks,
 };
 
+struct CallPath {
+    int directory = AT_FDCWD;
+    std::string text;
+    LastLink last = LastLink::follow;
+
+    // It leads from our process to the file, until the caller changes its directory or its descriptors.
+    [[nodiscard]] std::string through_proc(HomeTid, bool has_own_root) const;
+    // As the caller sees it. Empty if its directory has no path.
+    [[nodiscard]] std::string absolute(HomeTid, bool has_own_root) const;
+};
+
 FileCall file_call_of(uint32_t nr, const CallArgs&);
+std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs&);
 // The descriptor of the file that it changes, and for a copy that of the file that it reads.
 int changed_descriptor(const CallHead&);
 int copied_descriptor(const CallHead&);
-// `call` has its strings in our memory. Empty if a path is bad.
-std::vector<std::string> paths_changed_by(const HomeCall& call);
 
-// It does not follow the last name. Nothing if that cannot be told, as on a file server.
-std::optional<bool> name_exists(HomeTid, const std::string& path);
+// `text_at` gives our pointer to a string of the call, or null. The result is empty if a path is bad.
+std::vector<CallPath> paths_of(const HomeCall&, const std::function<const char*(uint64_t)>& text_at);
+// For a call as it has come over the link.
+std::vector<CallPath> paths_of(const CallHead&, View body);
 
-// False for the kernel's interfaces, and for a name that programs give to a lock.
+// These two say what recover = "repeat" lets a process do twice. The second is false for the kernel's interfaces, and
+// for a name that programs give to a lock.
+bool may_be_made_twice(uint32_t nr, const CallArgs&);
 bool may_be_changed_twice(std::string_view path);
+bool is_kernels_path(std::string_view path);
 
 }  // namespace omx

@@ -9,14 +9,18 @@
 #include "protocol/base/file_systems.h"
 #include "protocol/base/time_units.h"
 #include "supervisor/base/slow_io/file_threads.h"
+#include "supervisor/checkpoints/effects/file_calls.h"
+#include "supervisor/checkpoints/effects/next_in_turn.h"
 #include "supervisor/saving/file/file_digests.h"
 
 namespace omx {
 namespace {
 
 // The kernel's files show the present, as a clock does.
-bool is_no_input(std::string_view path) {
-    return is_system_path(path) || path.starts_with("/proc/") || path.starts_with("/sys/");
+bool is_no_input(std::string_view path) { return is_system_path(path) || is_kernels_path(path); }
+
+std::string below_root_of(HomePid reader, std::string_view path) {
+    return fmt::format("/proc/{}/root{}", reader.value, path);
 }
 
 std::optional<PageDigest> content_of(const UniqueFd& file, int64_t bytes) {
@@ -33,7 +37,7 @@ InputFiles::State InputFiles::State::of(const struct stat& facts) {
 }
 
 std::string InputFiles::Input::path_from_here(HomePid reader) const {
-    return is_below_own_root ? fmt::format("/proc/{}/root{}", reader.value, path) : path;
+    return is_below_own_root ? below_root_of(reader, path) : path;
 }
 
 bool InputFiles::Input::differs_from(bool is_found, const struct stat& facts) const {
@@ -79,58 +83,124 @@ bool InputFiles::add(HomePid reader, const std::string& link, const std::functio
     return inputs_.size() <= kMostFiles;
 }
 
+bool InputFiles::add_lookup(HomePid reader, bool has_own_root, NameLookups::Lookup lookup) {
+    auto& path = lookup.name.path;
+    if (!path.starts_with('/') || (is_no_input(path) && !lookup.is_for_a_change) || is_kernels_path(path)) return true;
+    if (has_own_root) path = below_root_of(reader, path);
+    lookups_.add(reader, lookup);
+    lookups_before_cut_.update(reader, lookup);
+    return lookups_.size() <= kMostFiles;
+}
+
+bool InputFiles::add_listing(HomePid reader, const std::string& link) {
+    std::error_code error;
+    const std::string path = std::filesystem::read_symlink(link, error);
+    struct statx found{};
+    if (!path.starts_with('/') || is_no_input(path + "/") || !cached_statx(AT_FDCWD, link.c_str(), found)) return true;
+    lookups_.add_listing(link, is_on_our_mount(found) ? path : below_root_of(reader, path));
+    return lookups_.size() <= kMostFiles;
+}
+
+void InputFiles::before_change_in(int directory) {
+    lookups_before_cut_.before_change_in(directory);
+    lookups_.before_change_in(directory);
+}
+
 void InputFiles::ignore(FileId id) {
     inputs_.erase(id);
     ignored_.insert(id);
+    lookups_before_cut_.note_written(id);
+    lookups_.note_written(id);
+}
+
+void InputFiles::note_created(FileId id) {
+    ignore(id);
+    lookups_before_cut_.note_created(id);
+    lookups_.note_created(id);
+}
+
+void InputFiles::forget_created(FileId id) {
+    ignored_.erase(id);
+    lookups_before_cut_.forget_created(id);
+    lookups_.forget_created(id);
+}
+
+void InputFiles::forget_name(HomePid reader, bool has_own_root, const std::string& path) {
+    const auto whole = has_own_root ? below_root_of(reader, path) : path;
+    lookups_before_cut_.forget_name(whole);
+    lookups_.forget_name(whole);
+}
+
+bool InputFiles::is_needed(FileId id) const {
+    return inputs_.contains(id) || ignored_.contains(id) || lookups_.has_found(id) || lookups_before_cut_.has_found(id);
+}
+
+bool InputFiles::is_as_found(const struct stat& facts) const {
+    const auto state = State::of(facts);
+    if (ignored_.contains(state.id)) return true;
+    const auto input = inputs_.find(state.id);
+    return (input == inputs_.end() || input->second.state == state) && lookups_.is_as_found(facts) &&
+           lookups_before_cut_.is_as_found(facts);
 }
 
 void InputFiles::cut() {
     for (auto& [id, input] : inputs_) input.is_read_since_cut = false;
     ignored_.clear();
+    lookups_before_cut_ = std::exchange(lookups_, {});
 }
 
 void InputFiles::forget_before_cut() {
     std::erase_if(inputs_, [](const auto& each) { return !each.second.is_read_since_cut; });
+    lookups_before_cut_ = {};
 }
 
 void InputFiles::remove_cut() {
     for (auto& [id, input] : inputs_) input.is_read_since_cut = true;
+    lookups_before_cut_.append(std::move(lookups_));
+    lookups_ = std::exchange(lookups_before_cut_, {});
 }
 
 Status InputFiles::check_some(HomePid reader, size_t most) {
     MountView mounts{HomeTid(reader.value)};
     for (size_t left = std::min(most, inputs_.size()); left > 0; left--) {
-        auto next = inputs_.upper_bound(checked_to_);
-        const auto& [id, input] = next == inputs_.end() ? *inputs_.begin() : *next;
-        checked_to_ = id;
+        const auto& input = next_in_turn(inputs_, checked_to_).second;
         if (input.has_changed(reader, mounts)) return input.complaint();
         if (input.is_fresh && !input.content)
             return fail(fmt::format("{} was read too soon after a change to show the next one", input.path));
     }
-    return {};
+    OMX_TRY(lookups_before_cut_.check_some(reader, most));
+    return lookups_.check_some(reader, most);
+}
+
+Status InputFiles::check_unseen_changes() const {
+    OMX_TRY(lookups_before_cut_.check_unseen_changes());
+    return lookups_.check_unseen_changes();
+}
+
+void InputFiles::ask_server(uint64_t server, std::function<Status()> check) {
+    auto outcome = std::make_shared<Status>();
+    auto work = [outcome, check = std::move(check)] { *outcome = check(); };
+    auto done = [outcome, all = served_check_] {
+        if (!*outcome) all->outcome = *outcome;
+        all->awaited--;
+    };
+    if (FileThreads::of_this_process().run(server, std::move(work), done))
+        served_check_->awaited++;
+    else
+        served_check_->outcome = fail("its inputs on a file server cannot be examined");
 }
 
 void InputFiles::ask_servers(HomePid reader) {
     served_check_ = std::make_shared<ServedCheck>();
     for (const auto& [id, each] : inputs_) {
         if (!each.is_served) continue;
-        auto has_changed = std::make_shared<bool>(false);
-        auto work = [has_changed, reader, input = each] {
+        ask_server(id.device, [reader, input = each]() -> Status {
             struct stat facts{};
-            const auto whole = input.path_from_here(reader);
-            const bool is_found = stat(whole.c_str(), &facts) == 0;
-            *has_changed = input.differs_from(is_found, facts);
-        };
-        auto done = [has_changed, check = served_check_, input = each] {
-            if (*has_changed) check->outcome = input.complaint();
-            check->awaited--;
-        };
-        const bool is_started = FileThreads::of_this_process().run(id.device, work, done);
-        if (is_started)
-            served_check_->awaited++;
-        else
-            served_check_->outcome = fail(fmt::format("{} cannot be examined", each.path));
+            const bool is_found = stat(input.path_from_here(reader).c_str(), &facts) == 0;
+            return input.differs_from(is_found, facts) ? Status(input.complaint()) : Status();
+        });
     }
+    if (auto check = lookups_.plan_served_check(reader)) ask_server(kNameChecker, std::move(check));
 }
 
 std::optional<Status> InputFiles::check_for_rollback(HomePid reader) {
@@ -140,7 +210,8 @@ std::optional<Status> InputFiles::check_for_rollback(HomePid reader) {
     MountView mounts{HomeTid(reader.value)};
     for (const auto& [id, input] : inputs_)
         if (input.has_other_content(reader, mounts)) return input.complaint();
-    return check_some(reader, inputs_.size());
+    const auto checked = check_some(reader, kMostFiles);
+    return checked ? check_unseen_changes() : checked;
 }
 
 }  // namespace omx

@@ -1,4 +1,4 @@
-// The files that a guest has read since its checkpoint, and the state in which it found each. After a rollback it reads
+// The files that a guest has read since its checkpoint, and the names that it has looked up. After a rollback it reads
 // them again, and must find the same (docs/internals/checkpoints.md#inputs). It keeps no file open.
 #pragma once
 #include <functional>
@@ -13,6 +13,7 @@
 #include "protocol/base/result.h"
 #include "protocol/base/unique_fd.h"
 #include "protocol/wire/codec.h"
+#include "supervisor/checkpoints/effects/name_lookups.h"
 
 namespace omx {
 
@@ -22,8 +23,21 @@ public:
 
     // `link` is a descriptor's entry in /proc, and `copy` gives that descriptor. False if there are too many files.
     bool add(HomePid reader, const std::string& link, const std::function<UniqueFd()>& copy);
+    // The paths are as the reader sees them, below its own root if it has one. False if there are too many.
+    bool add_lookup(HomePid reader, bool has_own_root, NameLookups::Lookup);
+    bool add_listing(HomePid reader, const std::string& link);
+    void before_change_in(int directory);
     // The guest changes this file itself, and the undo log answers for that.
     void ignore(FileId);
+    // The same for a file that it has created, until its inode number is free again.
+    void note_created(FileId);
+    void forget_created(FileId);
+    // The guest replaces or removes what is there, and that stays at a rollback.
+    void forget_name(HomePid reader, bool has_own_root, const std::string& path);
+    // Whether a second run may depend on the file's content, size or time.
+    [[nodiscard]] bool is_needed(FileId) const;
+    // False if another process has changed the file since the guest has seen it.
+    [[nodiscard]] bool is_as_found(const struct stat&) const;
 
     // As in UndoLog.
     void cut();
@@ -32,11 +46,12 @@ public:
 
     // Looks at up to `most` files, and goes on from there at the next call. It asks no file server.
     Status check_some(HomePid reader, size_t most);
+    [[nodiscard]] Status check_unseen_changes() const;
     // Looks at all files, and so at served ones on a file thread. Nothing while that is under way. The loop wakes
     // afterwards.
     std::optional<Status> check_for_rollback(HomePid reader);
 
-    OMX_FIELDS(inputs_, ignored_)
+    OMX_FIELDS(inputs_, ignored_, lookups_)
 
 private:
     struct State {
@@ -68,10 +83,12 @@ private:
         size_t awaited = 0;
         Status outcome;
     };
+    void ask_server(uint64_t server, std::function<Status()> check);
     void ask_servers(HomePid reader);
 
     std::map<FileId, Input> inputs_;
     std::set<FileId> ignored_;
+    NameLookups lookups_, lookups_before_cut_;
     FileId checked_to_{};
     std::shared_ptr<ServedCheck> served_check_;
 };

@@ -10,8 +10,6 @@
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/detached_thread.h"
 #include "protocol/base/text.h"
-#include "supervisor/base/slow_io/caller_stderr.h"
-#include "supervisor/base/slow_io/packed_output.h"
 
 namespace omx {
 namespace {
@@ -33,11 +31,6 @@ void write_soon(int fd, const std::string& text) {
 
 }  // namespace
 
-bool ProgressOutputs::is_stderr(FileId id) const {
-    struct stat facts{};
-    return cached_stat(messages_, facts) && packed_file(messages_).value_or(FileId{facts.st_dev, facts.st_ino}) == id;
-}
-
 bool ProgressOutputs::is_terminal(int fd) const {
     constexpr int kSession = 6, kControllingTerminal = 7;
     auto device = terminal_device_of(fd);
@@ -53,14 +46,8 @@ bool ProgressOutputs::is_terminal_of_stderr(int fd) const {
     return terminal_device_of(fd) == terminal_device_of(messages_);
 }
 
-void ProgressOutputs::repeat_line(const Repeats& repeats, HomePid pid, std::string_view line) const {
-    auto text = fmt::format("omxsup: {}\n", printable(line));
-    if (repeats.terminal() >= 0) return write_soon(repeats.terminal(), text);
-    // The supervisor gives up a pipe when the command exits.
-    struct stat facts{};
-    if (!repeats.has_progress() || !cached_stat(messages_, facts) || facts.st_rdev != makedev(1, 3)) return;
-    if (auto its = get_descriptor(HomeTid(pid.value), STDERR_FILENO); its && reader_awaits_end(its.get()))
-        write_soon(its.get(), text);
+void ProgressOutputs::repeat_line(const Repeats& repeats, std::string_view line) {
+    if (repeats.terminal() >= 0) write_soon(repeats.terminal(), fmt::format("omxsup: {}\n", printable(line)));
 }
 
 }  // namespace omx

@@ -9,9 +9,6 @@
 
 namespace omx {
 
-// Why an effect may be made twice.
-enum class Repeat : uint8_t { never, progress, file };
-
 class Repeats {
 public:
     void add_progress() { has_progress_ = true; }
@@ -22,7 +19,6 @@ public:
 
     [[nodiscard]] bool is_empty() const { return !has_progress_ && files_.empty(); }
     [[nodiscard]] bool has_files() const { return !files_.empty(); }
-    [[nodiscard]] bool has_progress() const { return has_progress_; }
     [[nodiscard]] int terminal() const { return terminal_.get(); }
     // The end of the line about a recovery.
     [[nodiscard]] std::string warning() const;

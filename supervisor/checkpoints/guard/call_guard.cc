@@ -1,12 +1,10 @@
 #include "supervisor/checkpoints/guard/call_guard.h"
 
 #include <fcntl.h>
+#include <sys/prctl.h>
 #include <sys/syscall.h>
 
-#include <filesystem>
-
 #include "loader/os/local_files.h"
-#include "loader/os/mount_kinds.h"
 #include "protocol/base/clocks.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
@@ -28,13 +26,17 @@ bool is_in_image(const Epoch& epoch, HomeTid tid) {
     return std::ranges::count(epoch.checkpoint.image.threads, tid, &ThreadState::tid) > 0;
 }
 
-std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs& args) {
-    if (nr == SYS_creat) return O_WRONLY | O_CREAT | O_TRUNC;
-    return nr == SYS_open || nr == SYS_openat ? std::optional(args[nr == SYS_openat ? 2 : 1]) : std::nullopt;
+// Such a thread ends at a rollback, and its name with it.
+bool names_newer_thread(const Epoch& epoch, const CallHead& call) {
+    return call.nr == SYS_prctl && call.args[0] == PR_SET_NAME && !is_in_image(epoch, call.tid);
 }
 
-// The supervisor would find its own descriptors there.
-bool names_descriptor(std::string_view path) { return path.starts_with("/dev/std") || path.contains("/fd/"); }
+std::span<const int> pair_made_by(DeputyThread& t, const HomeCall& call) {
+    constexpr size_t kEnds = 2;
+    if (call.nr != SYS_pipe && call.nr != SYS_pipe2 && call.nr != SYS_socketpair) return {};
+    const auto* ends = in_slot(t, call.deputy[call.nr == SYS_socketpair ? 3 : 0], kEnds * sizeof(int));
+    return ends ? std::span(std::bit_cast<const int*>(ends), kEnds) : std::span<const int>();
+}
 
 std::string exposure_by(uint32_t nr) {
     auto call = nr == SYS_futex ? "an access to shared memory" : fmt::format("{}()", call_name(nr));
@@ -59,36 +61,6 @@ bool writes_own_memory(const DeputyProcess& p, const CallHead& call) {
 
 }  // namespace
 
-// Opening a FIFO or a device is an effect, and so is creating a file. Under "auto" the result shows the former in time.
-bool CallGuard::opens_plain_file(const Process& p, Protection& guest, const CallHead& head, View body) {
-    auto flags = open_flags_of(head.nr, head.args).value_or(0);
-    bool may_create = flags & O_CREAT;
-    if (!may_create && guest.mode != RecoverMode::always) return true;
-    HeapArena arena;
-    auto call = decode_call(body, arena);
-    if (!call || arena.has_partial_buffer()) return false;
-    auto address = call->deputy[head.nr == SYS_openat ? 1 : 0];
-    if (!address || address == arena.bad_address().value) return false;
-    std::string_view path(std::bit_cast<const char*>(address));
-    if (path == "/dev/null" || path == "/dev/urandom") return true;
-    if (flags & O_TRUNC) return false;
-    // In a container an absolute link leads us to another file, which only the result shows.
-    if (p.identity_changed && may_create && guest.mode == RecoverMode::always) return false;
-    auto directory = head.nr == SYS_openat ? static_cast<int>(head.args[0]) : AT_FDCWD;
-    auto start = path.starts_with('/')   ? ""
-                 : directory == AT_FDCWD ? fmt::format("/proc/{}/cwd", head.tid.value)
-                                         : fmt::format("/proc/{}/fd/{}", head.tid.value, directory);
-    auto seen = (std::filesystem::path(start) / path).string();
-    if (p.identity_changed && start.empty()) seen.insert(0, fmt::format("/proc/{}/root", head.tid.value));
-    struct stat facts{};
-    if (names_descriptor(path)) return false;
-    MountView mounts(head.tid);
-    // A served path cannot be looked up, so there too only the result shows a FIFO or a device.
-    if (!stat_without_event(seen, facts, mounts)) return !may_create;
-    if (!S_ISREG(facts.st_mode) && !S_ISDIR(facts.st_mode)) return false;
-    return !may_create || present(guest.epoch).undo.expect_existing(head.tid, seen, facts);
-}
-
 bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHead& head, CallClass kind) {
     auto& epoch = present(guest.epoch);
     if (epoch.output.is_empty() || kind == CallClass::unrelated || kind == CallClass::makes_thread) return true;
@@ -99,39 +71,50 @@ bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHea
     return file && *file != kAnyFile && !epoch.output.has(*file);
 }
 
-bool CallGuard::admit_action(Protection& guest, int signal) const {
+bool CallGuard::admit_action(const Process& p, Protection& guest, int signal) const {
     auto& epoch = present(guest.epoch);
     bool can_restore = guest.mode != RecoverMode::always;
     epoch.for_each_point([&](RollbackPoint& point) { can_restore &= point.checkpoint.actions.can_restore(signal); });
     if (!can_restore) return false;
-    epoch.for_each_point([&](RollbackPoint& point) { point.checkpoint.actions.add(signal); });
-    if (!epoch.checkpoint.has_pages) return true;
+    epoch.for_each_point([&](RollbackPoint& point) { point.checkpoint.note_action_change(p.pid, signal); });
     // Until the next checkpoint, a rollback could let a signal meet the former handler.
-    guest.schedule.on_repeat(monotonic_seconds(), true);
-    hooks_.on_schedule_change();
+    if (epoch.checkpoint.has_pages) hasten_checkpoint(guest);
     return true;
 }
 
+void CallGuard::hasten_checkpoint(Protection& guest) const {
+    guest.schedule.on_repeat(monotonic_seconds(), true);
+    hooks_.on_schedule_change();
+}
+
+bool CallGuard::admit_to_log(Process& p, Protection& guest, const CallHead& head, CallClass kind, View body) {
+    auto& undo = present(guest.epoch).undo;
+    const bool needs_paths = kind != CallClass::opens || guest.mode == RecoverMode::always ||
+                             (open_flags_of(head.nr, head.args).value_or(0) & (O_CREAT | O_TRUNC));
+    const auto paths = needs_paths ? paths_of(head, body) : std::vector<CallPath>();
+    if (!undo.admit(protections_.context_of(p, guest), head, kind, paths)) return false;
+    if (guest.mode == RecoverMode::repeat && undo.is_rewriting()) guest.schedule.on_file_effect(monotonic_seconds());
+    if ((kind != CallClass::closes && kind != CallClass::duplicates) || !undo.may_delay_close()) return true;
+    if (undo.delays_close(p.pid)) hasten_checkpoint(guest);
+    return protections_.limit_delay_of_closes();
+}
+
 bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head, CallClass kind, View body) {
-    if (!may_overtake_output(p, guest, head, kind)) return false;
-    if (kind == CallClass::unrelated || kind == CallClass::repeatable || kind == CallClass::makes_thread) return true;
-    if (kind == CallClass::waits) return guest.mode != RecoverMode::always;
     auto& epoch = present(guest.epoch);
-    if (head.nr == SYS_rt_sigaction) return admit_action(guest, static_cast<int>(head.args[0]));
+    if (!may_overtake_output(p, guest, head, kind) || epoch.undo.would_notice_delayed_close(p.pid, head.nr, kind))
+        return false;
+    if (kind == CallClass::unrelated || kind == CallClass::repeatable || kind == CallClass::makes_thread) return true;
+    if (kind == CallClass::waits || names_newer_thread(epoch, head)) return guest.mode != RecoverMode::always;
+    if (head.nr == SYS_rt_sigaction) return admit_action(p, guest, static_cast<int>(head.args[0]));
     if (kind == CallClass::barrier || p.shares_descriptors) return false;
     if (epoch.checkpoint.calls.has_far_reaching_call()) return writes_own_memory(p, head);
-    if (kind == CallClass::opens && !opens_plain_file(p, guest, head, body)) return false;
-    auto context = protections_.context_of(p, guest);
-    auto number = static_cast<int>(head.args[0]);
-    bool writes_file = kind == CallClass::writes && epoch.undo.file_behind(context, number);
-    return epoch.undo.admit(context, head, kind,
-                            writes_file ? repeats_.of_write(guest, context, number) : Repeat::never) ||
-           writes_own_memory(p, head);
+    return admit_to_log(p, guest, head, kind, body) || writes_own_memory(p, head);
 }
 
 bool CallGuard::may_repeat(Process& p, Protection& guest, const CallHead& head, View body) {
     auto due = guest.schedule.due_at();
-    if (p.shares_descriptors || !repeats_.admit(guest, protections_.context_of(p, guest), head, body)) return false;
+    if (p.shares_descriptors || !repeats_.admit(guest, protections_.context_of(p, guest), head, paths_of(head, body)))
+        return false;
     if (guest.schedule.due_at() < due) hooks_.on_schedule_change();
     return true;
 }
@@ -235,9 +218,9 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     auto kind = class_of(head.nr, head.args);
     guest->sharers.note_call(head);
     if (!guest->epoch) {
-        if (kind == CallClass::barrier || (open_flags_of(head.nr, head.args).value_or(0) & O_TRUNC))
-            guest->schedule.on_effect(monotonic_seconds());
-        if (guest->mode == RecoverMode::repeat && file_call_of(head.nr, head.args) != FileCall::none)
+        const bool changes_name = open_flags_of(head.nr, head.args).value_or(0) & (O_TRUNC | O_EXCL);
+        const bool may_be_repeated = guest->mode == RecoverMode::repeat && may_be_made_twice(head.nr, head.args);
+        if (kind == CallClass::barrier || kind >= CallClass::syncs || changes_name || may_be_repeated)
             guest->schedule.on_effect(monotonic_seconds());
         return {};
     }
@@ -259,7 +242,8 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     bool only_waits = is_behind_others || !guest->epoch->output.is_empty();
     if (only_waits) guest->misses = 0;
     auto pid = p.pid;
-    bool tries_checkpoint = repeats_.prefers_checkpoint(*guest, pid, head, body);
+    bool tries_checkpoint =
+        RepeatRules::prefers_checkpoint(*guest, protections_.context_of(p, *guest), head, paths_of(head, body));
     if (!tries_checkpoint && may_repeat(p, *guest, head, body)) return {};
     bool is_carriable = only_waits || (is_whole && can_be_carried(head.nr, head.args));
     if (piece != TransferPiece::later && hooks_.checkpoint_first(p, head.nr, is_carriable))
@@ -285,7 +269,14 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
         return expose_by(p, call.nr);
     auto& undo = guest->epoch->undo;
     if (!guest->epoch->checkpoint.calls.is_running(t.tid)) {
-        if (!undo.complete(protections_.context_of(p, *guest), t.tid, head.result)) expose_by(p, call.nr);
+        const auto context = protections_.context_of(p, *guest);
+        if (!undo.complete(context, t.tid, head.result, pair_made_by(t, call))) return expose_by(p, call.nr);
+        // A string in the slot ends with a NUL, or else the call has failed with EFAULT.
+        const auto text_at = [&](uint64_t address) { return std::bit_cast<const char*>(in_slot(t, address, 1)); };
+        const bool has_looked = head.result != -EFAULT && head.result != -ENAMETOOLONG && call.nr != SYS_chdir;
+        if (has_looked &&
+            !undo.note_lookups(context, {t.tid, call.nr, call.guest}, paths_of(call, text_at), head.result))
+            protections_.expose(p, std::string(kTooManyInputs));
         return;
     }
     // The node has yet to make such a call, so home's result cannot stand for it after a rollback.
@@ -336,8 +327,7 @@ bool CallGuard::defers_one_way_call(Thread& t, const CallHead& head, View body) 
         // Only a file that has just been opened is moved this way, and the offset may change later than now.
         CallHead judged{HomeTid(), head.nr, head.args};
         if (head.nr != SYS_openat &&
-            (is_harmless(p, *guest, judged, head.nr == SYS_lseek ? CallClass::sets_flags : kind, body) ||
-             (head.nr == SYS_close && may_repeat(p, *guest, judged, body))))
+            is_harmless(p, *guest, judged, head.nr == SYS_lseek ? CallClass::sets_flags : kind, body))
             return epoch.undo.complete(context, judged.tid, static_cast<int>(head.args[head.nr == SYS_dup2 ? 1 : 5])),
                    false;
     }
@@ -364,7 +354,8 @@ bool CallGuard::allows_delegated_writes(HomePid pid, int number) {
     if (!guest || !guest->epoch) return true;
     auto* p = table_.process(pid);
     CallHead trial{HomeTid(), SYS_write, {static_cast<uint64_t>(number)}};
-    if (!p || number < 0 || guest->mode == RecoverMode::always) return false;
+    if (!p || number < 0 || guest->mode == RecoverMode::always || guest->epoch->undo.is_own_stream(number))
+        return false;
     bool repeats_already = !guest->epoch->undo.repeats().is_empty();
     if (!is_harmless(*p, *guest, trial, CallClass::writes, {}) &&
         !(repeats_already && may_repeat(*p, *guest, trial, {})))

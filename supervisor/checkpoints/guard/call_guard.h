@@ -41,10 +41,11 @@ public:
     bool allows_delegated_writes(HomePid, int number);
 
 private:
-    bool admit_action(Protection&, int signal) const;
+    bool admit_action(const Process&, Protection&, int signal) const;
+    void hasten_checkpoint(Protection&) const;
+    bool admit_to_log(Process&, Protection&, const CallHead&, CallClass, View body);
     bool is_harmless(Process&, Protection&, const CallHead&, CallClass, View body);
     bool may_overtake_output(Process&, Protection&, const CallHead&, CallClass);
-    bool opens_plain_file(const Process&, Protection&, const CallHead&, View body);
     bool may_be_crossed(Process&, Protection&, const CallHead& write);
     std::optional<int64_t> hold(Process&, Protection&, const CallHead&, View body);
     bool may_carry(Process&, Protection&, const CallHead&);

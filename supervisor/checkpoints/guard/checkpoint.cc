@@ -1,6 +1,7 @@
 #include "supervisor/checkpoints/guard/checkpoint.h"
 
 #include "loader/image/remote_regions.h"
+#include "loader/os/task_status.h"
 #include "protocol/base/clocks.h"
 #include "protocol/base/masks.h"
 #include "supervisor/checkpoints/pages/locked_pages.h"
@@ -41,6 +42,13 @@ Result<Checkpoint> Checkpoint::of(Image image, Bytes body, const KeptFiles& kept
     for (const auto& file : made.image.files) made.files.push_back(kept.share(made.image.pid, file));
     made.actions = ActionChanges(made.image, false);
     return made;
+}
+
+void Checkpoint::note_action_change(HomePid pid, int signal) {
+    auto& former = image.actions.at(static_cast<size_t>(signal - 1));
+    if (has_pages && former.handler <= 1 && !actions.contains(signal))
+        former.handler = TaskStatus(pid).mask("SigIgn") & bit(signal) ? 1 : 0;
+    actions.add(signal);
 }
 
 std::vector<uint32_t> Checkpoint::unmappable_files() const {

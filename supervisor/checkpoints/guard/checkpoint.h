@@ -29,6 +29,8 @@ struct Checkpoint {
     static Result<Checkpoint> of(Image, Bytes body, const KeptFiles&);
     // For the threads of the image, whose deputies have left their calls. An error says why it could not be restored.
     Status note_threads(const DeputyProcess&);
+    // Before the guest sets this signal's action, which `actions` can restore.
+    void note_action_change(HomePid, int signal);
     // The files whose mappings are stored as pages.
     [[nodiscard]] std::vector<uint32_t> unmappable_files() const;
     [[nodiscard]] Ranges locked_ranges() const;

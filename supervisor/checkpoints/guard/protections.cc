@@ -3,12 +3,15 @@
 #include <fcntl.h>
 #include <sys/syscall.h>
 
+#include <ranges>
+
 #include "loader/os/local_files.h"
 #include "loader/pages/family.h"
 #include "protocol/base/clocks.h"
 #include "protocol/base/present.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/slow_io/parcel.h"
+#include "supervisor/checkpoints/effects/next_in_turn.h"
 #include "supervisor/checkpoints/families/family_stores.h"
 #include "supervisor/files/delegation/late_writes.h"
 #include "supervisor/process/open_files/kept_files.h"
@@ -60,7 +63,14 @@ bool Protections::ends_soon(HomePid pid) const {
 }
 
 UndoLog::Context Protections::context_of(const Process& p, Protection& guest) {
-    return {p.pid, p.pidfd.get(), private_files_, scan_, guest.sharers, guest.mode == RecoverMode::always};
+    return {.pid = p.pid,
+            .pidfd = p.pidfd.get(),
+            .private_files = private_files_,
+            .scan = scan_,
+            .sharers = guest.sharers,
+            .must_be_certain = guest.mode == RecoverMode::always,
+            .repeats_files = guest.mode == RecoverMode::repeat,
+            .has_own_root = p.identity_changed};
 }
 
 void Protections::expose(Process& p, const std::string& why, std::string_view call, bool is_by_files) {
@@ -108,17 +118,69 @@ void Protections::note_input(Process& p, int file) {
     if (!guest || !guest->epoch) return;
     const bool is_recorded = guest->epoch->undo.inputs().add(
         p.pid, fmt::format("/proc/self/fd/{}", file), [file] { return UniqueFd(fcntl(file, F_DUPFD_CLOEXEC, 0)); });
-    if (!is_recorded) expose(p, "it has read too many files since its checkpoint");
+    if (!is_recorded) expose(p, std::string(kTooManyInputs));
 }
 
-void Protections::check_inputs(size_t most) {
-    std::vector<std::pair<HomePid, std::string>> outdated;
-    for (const auto& [pid, guest] : guests_)
-        if (auto same = guest->epoch ? present(guest->epoch).undo.inputs().check_some(pid, most) : Status(); !same)
-            outdated.emplace_back(pid, same.error().what);
-    for (const auto& [pid, what] : outdated) {
-        if (auto* guest = find(pid)) guest->schedule.on_changed_input(monotonic_seconds());
-        if (auto* p = table_.process(pid)) expose(*p, what);
+void Protections::note_listing(Process& p, int directory) {
+    auto* guest = find(p.pid);
+    if (!guest || !guest->epoch) return;
+    if (!guest->epoch->undo.inputs().add_listing(p.pid, fmt::format("/proc/self/fd/{}", directory)))
+        expose(p, std::string(kTooManyInputs));
+}
+
+void Protections::note_lookup(Process& p, const cache::NoteLookup& note) {
+    auto* guest = find(p.pid);
+    if (!guest || !guest->epoch) return;
+    NameLookups::Lookup lookup{.name = {as_text(note.path), note.follows ? LastLink::follow : LastLink::keep},
+                               .exists = !note.is_missing};
+    if (!guest->epoch->undo.inputs().add_lookup(p.pid, p.identity_changed, std::move(lookup)))
+        expose(p, std::string(kTooManyInputs));
+}
+
+// A guest that waits for a name will soon see the change itself, so it keeps its checkpoint until the next is taken.
+void Protections::check_inputs_of(HomePid pid, size_t most) {
+    auto* guest = find(pid);
+    auto* p = table_.process(pid);
+    if (!p || !guest || !guest->epoch) return;
+    auto& undo = guest->epoch->undo;
+    const bool was_current = undo.inputs().check_unseen_changes().has_value();
+    if (const auto same = undo.check_some(context_of(*p, *guest), most); !same) {
+        guest->schedule.on_changed_input(monotonic_seconds());
+        return expose(*p, same.error().what);
+    }
+    const auto current = undo.inputs().check_unseen_changes();
+    if (current) return;
+    if (guest->mode == RecoverMode::always) return expose(*p, current.error().what);
+    if (was_current) guest->schedule.on_exposed(monotonic_seconds());
+    if (was_current) hooks_.on_schedule_change();
+}
+
+void Protections::check_all_inputs() {
+    for (const auto pid : guests_ | std::views::keys | std::ranges::to<std::vector>())
+        check_inputs_of(pid, InputFiles::kMostFiles);
+}
+
+// This only brings a checkpoint forward in time. A rollback looks at all inputs.
+void Protections::check_some_inputs() {
+    constexpr size_t kMostGuests = 16, kMostInputs = 64;
+    for (size_t left = std::min(kMostGuests, guests_.size()); left > 0 && !guests_.empty(); left--)
+        check_inputs_of(next_in_turn(guests_, checked_to_).first, kMostInputs);
+}
+
+// A program that closes its output mostly exits at once, and is protected until then.
+bool Protections::limit_delay_of_closes() {
+    constexpr std::chrono::milliseconds kLongestDelay{200};
+    return delayed_closes_.is_set() || delayed_closes_.ring_in(kLongestDelay);
+}
+
+void Protections::expose_delayed_closes() {
+    for (const auto pid : guests_ | std::views::keys | std::ranges::to<std::vector>()) {
+        const auto* guest = find(pid);
+        auto* p = guest && guest->epoch && guest->epoch->undo.may_delay_close() ? table_.process(pid) : nullptr;
+        // A rollback gives the descriptor back.
+        const bool may_wait = p && (p->state.is_recovering() || !guest->epoch->undo.delays_close(pid));
+        if (p && !(may_wait && limit_delay_of_closes()))
+            expose(*p, "it has made close() since its checkpoint", "close");
     }
 }
 
@@ -149,7 +211,9 @@ void Protections::retain(Process& p, HomeTid tid, const siginfo_t& info) {
     bool has_room = true, has_new_action = false;
     guest->epoch->for_each_point([&](RollbackPoint& point) {
         point.checkpoint.calls.on_signal();
-        has_new_action |= point.checkpoint.has_pages && point.checkpoint.actions.contains(info.si_signo);
+        // ^C is meant to end a program, also one that begins again.
+        const bool may_end_it = info.si_signo == SIGINT && !point.checkpoint.has_pages;
+        has_new_action |= !may_end_it && point.checkpoint.actions.contains(info.si_signo);
         has_room &= point.signals.add({info.si_code == SI_TKILL ? tid : HomeTid(), info});
     });
     // A rollback would hand the signal to the former handler.
@@ -186,6 +250,8 @@ checkpoint::ProtectionStatus Protections::status_of(Process& p) {
     if (const auto* from = guest->epoch ? guest->epoch->restorable() : nullptr) {
         status.has_checkpoint = true;
         status.age_ms = static_cast<uint64_t>((monotonic_seconds() - from->taken_at) * 1000);
+        if (const auto same = guest->epoch->undo.inputs().check_unseen_changes(); !same)
+            status.exposed_by = same.error().what;
     } else if (!p.state.is_recovering()) {
         status.exposed_by = guest->exposed_by + (guest->obstacle.empty() ? "" : ", and " + guest->obstacle);
     }

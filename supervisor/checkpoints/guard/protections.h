@@ -4,6 +4,7 @@
 #pragma once
 #include <deque>
 
+#include "protocol/metadata/messages.h"
 #include "protocol/recovery/messages.h"
 #include "supervisor/checkpoints/guard/checkpoint.h"
 #include "supervisor/checkpoints/guard/checkpoint_budgets.h"
@@ -17,6 +18,7 @@ namespace omx {
 
 constexpr std::string_view kNoCheckpointYet = "it has no checkpoint yet";
 constexpr std::string_view kMemoryWasAccessed = "another process has accessed its memory";
+constexpr std::string_view kTooManyInputs = "it has read too many files since its checkpoint";
 
 struct Protection {
     Protection(RecoverMode its_mode, double now) : mode(its_mode), schedule(now) {}
@@ -36,7 +38,9 @@ struct Protection {
     bool was_accessed = false;  // Another process has used its memory since the last checkpoint began.
     bool is_exposed_by_files = false;
 
-    [[nodiscard]] bool is_protected() const { return epoch && epoch->restorable(); }
+    [[nodiscard]] bool is_protected() const {
+        return epoch && epoch->restorable() && epoch->undo.inputs().check_unseen_changes();
+    }
     [[nodiscard]] bool would_repeat_help() const { return is_exposed_by_files && mode == RecoverMode::automatic; }
     [[nodiscard]] bool defers_exit_of(HomeTid) const;
     void begin_epoch(Checkpoint checkpoint) {
@@ -81,8 +85,14 @@ public:
     void expose_intruded();
     // `file` is our descriptor for a file that the guest has opened without a call at home.
     void note_input(Process&, int file);
-    // Exposes the guests whose inputs have changed. It looks at up to `most` files of each.
-    void check_inputs(size_t most);
+    void note_listing(Process&, int directory);
+    void note_lookup(Process&, const cache::NoteLookup&);
+    [[nodiscard]] bool is_private_file(FileId id) const { return private_files_.is_watched(id); }
+    // Exposes the guests whose inputs have changed. The second looks only at a part, which takes a bounded time.
+    void check_all_inputs();
+    void check_some_inputs();
+    // A guest is exposed soon if its undo log delays a close. False if that cannot be arranged.
+    bool limit_delay_of_closes();
     // No more pages of its newest checkpoint will come. If some are missing, the previous one takes its place.
     void fall_back(Process&);
     // Deletes its pages, which exposes it. Nothing may be writing or reading them.
@@ -110,6 +120,8 @@ public:
 
 private:
     void end_stay(HomePid);
+    void check_inputs_of(HomePid, size_t most);
+    void expose_delayed_closes();
     void save(Process&, Parcel&);
     void load(Process&, Parcel&);
     void count_stored_bytes();
@@ -118,10 +130,12 @@ private:
     Hooks hooks_;
 
     PrivateFiles private_files_;
+    Alarm delayed_closes_{loop_, [this] { expose_delayed_closes(); }};
+    HomePid checked_to_;
     HolderScan scan_;
     MachineLedger ledger_;
     CheckpointBudgets budgets_;
-    std::unordered_map<HomePid, std::unique_ptr<Protection>> guests_;
+    std::map<HomePid, std::unique_ptr<Protection>> guests_;
 };
 
 }  // namespace omx

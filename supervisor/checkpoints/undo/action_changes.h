@@ -13,13 +13,14 @@ namespace omx {
 class ActionChanges {
 public:
     ActionChanges() = default;
-    // Only a new program's image is sure to have every action. A node reports just handlers.
-    ActionChanges(const Image& image, bool is_new_program) {
-        // After a rollback a signal can meet the former action. So these are only the signals that a program causes
-        // itself, and SIGINT, which is meant to end it.
-        for (int signal : {SIGINT, SIGILL, SIGABRT, SIGBUS, SIGFPE, SIGSEGV, SIGPIPE, SIGXFSZ, kCancelThread, kSetIds})
-            if (is_new_program || image.actions.at(static_cast<size_t>(signal - 1)).handler > 1)
-                restorable_ |= bit(signal);
+    // Only a new program's image has every action. A node reports just handlers, and the deputy shows which of the
+    // other signals are ignored. That tells nothing of SIGCHLD's flags, nor of SIGTRAP, which a deputy uses itself.
+    ActionChanges(const Image& image, bool is_new_program) : restorable_(~uint64_t{0}) {
+        for (int signal = 1; !is_new_program && signal <= std::ssize(image.actions); signal++) {
+            const bool is_reported = image.actions.at(static_cast<size_t>(signal - 1)).handler > 1;
+            const bool needs_report = signal == SIGCHLD || (image.handled & bit(signal));
+            if (signal == SIGTRAP || (needs_report && !is_reported)) restorable_ &= ~bit(signal);
+        }
         for (const auto& thread : image.threads) {
             restorable_ &= ~thread.blocked;  // It may be pending, and ignoring it would discard it.
             // The checkpoint may carry this call, whose effect then has to stay.
@@ -33,7 +34,6 @@ public:
     OMX_FIELDS(restorable_, changed_)
 
 private:
-    static constexpr int kCancelThread = 32, kSetIds = 33;  // glibc handles these from its first thread on.
     static uint64_t mask_of(int signal) { return signal >= 1 && signal <= 64 ? bit(signal) : 0; }
 
     uint64_t restorable_ = 0, changed_ = 0;

@@ -4,6 +4,7 @@
 #include <linux/kcmp.h>
 
 #include <algorithm>
+#include <ranges>
 
 #include "loader/os/local_files.h"
 #include "loader/os/mount_kinds.h"
@@ -12,6 +13,7 @@
 #include "loader/procfs/descriptor_info.h"
 #include "protocol/base/pidfd.h"
 #include "supervisor/base/os/file_lease.h"
+#include "supervisor/base/os/spare_descriptors.h"
 #include "supervisor/base/slow_io/file_threads.h"
 #include "supervisor/process/open_files/shared_files.h"
 
@@ -20,14 +22,14 @@ namespace {
 
 using Restore = TrackedOffset::Restore;
 
-std::string path_of_appended(const AppendedFile& file) { return link_of_descriptor(file.path.get()); }
+std::string path_of_written(const WrittenFile& file) { return link_of_descriptor(file.path.get()); }
 
 std::string moved_by_others(const TrackedOffset& offset) {
     return fmt::format("another process has moved its offset in {}", link_of_descriptor(offset.file.get()));
 }
 
-std::string opened_by_others(const AppendedFile& file) {
-    return fmt::format("another process has opened {}", path_of_appended(file));
+std::string opened_by_others(const WrittenFile& file) {
+    return fmt::format("another process has opened {}", path_of_written(file));
 }
 
 // A sharer may hold the offset's lock while it waits for a page from a server of the job.
@@ -39,13 +41,13 @@ bool may_seek_now(const TrackedOffset& offset) {
 }
 
 struct Truncation {
-    AppendedFile* file;
+    WrittenFile* file;
     UniqueFd fd;
     std::unique_ptr<FileLease> lease;  // Null if the file is open elsewhere.
 };
 
-Truncation prepare_truncation(AppendedFile& file, FileId id, const FileChanges::Borrow& borrow) {
-    auto fd = borrow(file.number);
+Truncation prepare_truncation(WrittenFile& file, FileId id, const FileChanges::Borrow& borrow) {
+    auto fd = borrow(file.number, id);
     bool is_open = fd && cached_id_of(fd.get()) == id && SharedFiles::may_write(fd.get());
     if (!is_open)
         fd.reset(open(fmt::format("/proc/self/fd/{}", file.path.get()).c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
@@ -59,21 +61,46 @@ Truncation prepare_truncation(AppendedFile& file, FileId id, const FileChanges::
 Status carry_out(Truncation& truncation) {
     auto& [file, fd, lease] = truncation;
     if (ftruncate(fd.get(), file->original) == 0) return {};
-    if (errno != EACCES) return fail_errno(path_of_appended(*file));
+    if (errno != EACCES) return fail_errno(path_of_written(*file));
     auto path = fmt::format("/proc/self/fd/{}", file->path.get());
     if (lease->state() != FileLease::State::held) return fail(opened_by_others(*file));
     lease.reset();
-    if (truncate(path.c_str(), file->original) < 0) return fail_errno(path_of_appended(*file));
+    if (truncate(path.c_str(), file->original) < 0) return fail_errno(path_of_written(*file));
     if (auto uses = file->watch->uses(); uses.is_opened || uses.is_met)
         return fail(opened_by_others(*file) + " while it was truncated");
     return {};
 }
 
+// A second run may compare that time with an input's, to see whether there is work to do.
+Status restore_time(const WrittenFile& file) {
+    if (!file.modified) return {};
+    const std::array<timespec, 2> times{{{.tv_nsec = UTIME_OMIT}, *file.modified}};
+    const auto path = fmt::format("/proc/self/fd/{}", file.path.get());
+    return utimensat(AT_FDCWD, path.c_str(), times.data(), 0) == 0 ? Status() : fail_errno(path_of_written(file));
+}
+
 }  // namespace
 
-bool AppendedFile::is_written_by_others() const {
+bool WrittenFile::is_changed() const {
+    return !is_kept && (content != Content::appended || expected != before_cut.original.value_or(original));
+}
+
+bool WrittenFile::is_opened_by_others() const {
+    const auto uses = watch->uses();
+    return uses.is_opened || uses.is_met;
+}
+
+bool WrittenFile::is_written_by_others() const {
     struct stat facts{};
     return watch->uses().is_written || fstat(path.get(), &facts) < 0 || facts.st_size != expected;
+}
+
+bool WrittenFile::follow_change() {
+    struct stat facts{};
+    watch->explain_write();
+    if (fstat(path.get(), &facts) < 0) return false;
+    expected = facts.st_size;
+    return true;
 }
 
 int64_t offset_in(int file) {
@@ -117,19 +144,27 @@ TrackedOffset* FileChanges::track_offset(UniqueFd file, std::optional<FileHolder
                                                                 : offsets_.emplace_back(std::move(added)).get();
 }
 
-AppendedFile* FileChanges::find(FileId id) {
-    auto found = appended_.find(id);
-    if (found == appended_.end()) return nullptr;
+WrittenFile* FileChanges::find(FileId id) {
+    auto found = written_.find(id);
+    if (found == written_.end()) return nullptr;
     found->second.before_cut.is_used_since = true;
     return &found->second;
 }
 
-AppendedFile* FileChanges::track_size(int file, FileId id, int64_t size, PrivateFiles& private_files) {
-    if (appended_.size() == kMostFiles) return nullptr;
+WrittenFile* FileChanges::track_content(int file, const struct stat& facts, PrivateFiles& private_files,
+                                        PrivateFiles::Origin origin) {
+    if (!has_room() || !can_spare_descriptor(WantedFor::copy)) return nullptr;
     UniqueFd path(open(fmt::format("/proc/self/fd/{}", file).c_str(), O_PATH | O_CLOEXEC));
-    auto watch = path ? private_files.watch(file) : nullptr;
+    auto watch = path ? private_files.watch(file, origin) : nullptr;
     if (!watch) return nullptr;
-    return &(appended_[id] = {.path = std::move(path), .watch = std::move(watch), .original = size, .expected = size});
+    auto& added = written_[{facts.st_dev, facts.st_ino}];
+    added = {.path = std::move(path),
+             .watch = std::move(watch),
+             .original = facts.st_size,
+             .expected = facts.st_size,
+             .modified = facts.st_mtim,
+             .may_repeat = true};
+    return &added;
 }
 
 void FileChanges::rely_on(const std::vector<Sleeper>& sleepers, int file) {
@@ -157,39 +192,56 @@ Status FileChanges::check_sharers() {
     return try_to_keep(sharer->id) ? check_sharers() : fail(complaint);
 }
 
-// Progress goes on behind the supervisor's line. Any other file is best written again at the same offsets.
-bool FileChanges::keep(FileId id, Repeat repeat) {
+// The file is best written again at the same offsets.
+bool FileChanges::keep(FileId id) {
     auto* file = find(id);
-    if (repeat == Repeat::never || (file && file->repeat.value_or(repeat) != repeat)) return false;
+    if (file && !file->may_repeat) return false;
     if (file) file->is_kept = true;
     bool has_strict_offset = false;
     for (auto& offset : offsets_) {
         if (offset->id != id) continue;
-        if (repeat == Repeat::progress && !offset->is_read)
-            offset->restore = Restore::never;
-        else if (offset->can_only_write)
-            offset->restore = std::max(offset->restore, Restore::if_undisturbed);
+        if (offset->can_only_write) offset->restore = Restore::if_undisturbed;
         has_strict_offset |= offset->restore == Restore::must;
     }
     std::erase_if(sharers_, [&](auto& each) { return each.id == id && (each.can_only_write || !has_strict_offset); });
-    if (repeat == Repeat::progress) repeats_.add_progress();
-    if (repeat == Repeat::file && file) repeats_.add_file(path_of_appended(*file));
+    if (file) repeats_.add_file(path_of_written(*file));
     return true;
+}
+
+bool FileChanges::keep_own_files() {
+    const auto is_own = [](const auto& each) { return each.second.content != WrittenFile::Content::appended; };
+    auto own_files = written_ | std::views::filter(is_own);
+    if (!std::ranges::all_of(own_files, [](const auto& each) { return each.second.may_repeat; })) return false;
+    for (const auto& [id, file] : own_files) try_to_keep(id);
+    return true;
+}
+
+std::vector<FileId> FileChanges::kept_own_files() const {
+    std::vector<FileId> ids;
+    if (!repeats_.has_files() && !repeats_before_cut_.has_files()) return ids;
+    for (const auto& [id, file] : written_)
+        if (file.is_kept && file.content != WrittenFile::Content::appended) ids.push_back(id);
+    return ids;
+}
+
+Status FileChanges::check_created_files() const {
+    for (const auto& [id, file] : written_)
+        if (file.content == WrittenFile::Content::created && file.is_opened_by_others())
+            return fail(opened_by_others(file));
+    return {};
 }
 
 // For an intrusion. False if that changes nothing.
 bool FileChanges::try_to_keep(FileId id) {
     auto* file = find(id);
-    return file && !file->is_kept && keep(id, file->repeat.value_or(Repeat::never));
+    return file && !file->is_kept && keep(id);
 }
 
-std::optional<FileChanges::Intrusion> FileChanges::intrusion_on(AppendedFile& file, bool is_at_rest) {
-    bool is_changed = !file.is_kept && file.expected != file.before_cut.original.value_or(file.original);
-    if (!is_changed && !file.is_locked) return std::nullopt;
-    if (auto uses = file.watch->uses(); uses.is_opened || (uses.is_met && !file.is_kept))
-        return Intrusion{opened_by_others(file)};
-    if (is_at_rest && !file.is_kept && file.is_written_by_others())
-        return Intrusion{fmt::format("another process has written to {}", path_of_appended(file)), file.number};
+std::optional<FileChanges::Intrusion> FileChanges::intrusion_on(WrittenFile& file, bool is_at_rest) {
+    if (!file.is_changed()) return std::nullopt;
+    if (file.is_opened_by_others()) return Intrusion{opened_by_others(file)};
+    if (is_at_rest && file.is_written_by_others())
+        return Intrusion{fmt::format("another process has written to {}", path_of_written(file)), file.number};
     return std::nullopt;
 }
 
@@ -197,7 +249,7 @@ std::optional<FileChanges::Intrusion> FileChanges::find_intrusion(bool is_at_res
     auto unless_kept = [&](FileId id, Intrusion found) -> std::optional<Intrusion> {
         return try_to_keep(id) ? find_intrusion(is_at_rest) : std::move(found);
     };
-    for (auto& [id, file] : appended_)
+    for (auto& [id, file] : written_)
         if (auto found = intrusion_on(file, is_at_rest)) return unless_kept(id, *found);
     for (const auto& offset : offsets_)
         if (is_at_rest && offset->restore == Restore::must && offset->actual() != offset->expected)
@@ -208,26 +260,30 @@ std::optional<FileChanges::Intrusion> FileChanges::find_intrusion(bool is_at_res
 }
 
 void FileChanges::cut() {
-    std::erase_if(appended_, [](const auto& each) {
-        const auto& file = each.second;
-        return (file.is_kept || file.expected == file.original) && !file.is_locked;
-    });
+    std::erase_if(written_, [](const auto& each) { return !each.second.is_changed(); });
     std::erase_if(offsets_, [](auto& each) {
-        return each->restore == Restore::never ||
-               (each->restore == Restore::if_undisturbed && each->actual() != each->expected);
+        return each->restore == Restore::if_undisturbed && each->actual() != each->expected;
     });
     auto mark = [](auto& record) { record.before_cut = {std::exchange(record.original, record.expected), false}; };
-    for (auto& [id, file] : appended_) mark(file);
+    for (auto& [id, file] : written_) {
+        struct stat facts{};
+        mark(file);
+        file.modified_before_cut = std::exchange(file.modified, std::nullopt);
+        if (fstat(file.path.get(), &facts) == 0) file.modified = facts.st_mtim;
+    }
     for (auto& offset : offsets_) mark(*offset);
     for (auto& sharer : sharers_) sharer.is_before_cut = true;
     repeats_before_cut_ = std::exchange(repeats_, {});
 }
 
 void FileChanges::forget_before_cut() {
-    std::erase_if(appended_, [](const auto& each) { return !each.second.before_cut.is_used_since; });
+    std::erase_if(written_, [](const auto& each) { return !each.second.before_cut.is_used_since; });
     std::erase_if(offsets_, [](const auto& each) { return !each->before_cut.is_used_since; });
     std::erase_if(sharers_, [](const auto& each) { return each.is_before_cut; });
-    for (auto& [id, file] : appended_) file.before_cut = {};
+    for (auto& [id, file] : written_) {
+        if (file.before_cut.original) file.content = WrittenFile::Content::appended;
+        file.before_cut = {};
+    }
     for (auto& offset : offsets_) offset->before_cut = {};
     repeats_before_cut_ = {};
 }
@@ -236,7 +292,10 @@ void FileChanges::remove_cut() {
     auto unmark = [](auto& record) {
         record.original = std::exchange(record.before_cut, {}).original.value_or(record.original);
     };
-    for (auto& [id, file] : appended_) unmark(file);
+    for (auto& [id, file] : written_) {
+        if (file.before_cut.original) file.modified = file.modified_before_cut;
+        unmark(file);
+    }
     for (auto& offset : offsets_) unmark(*offset);
     for (auto& sharer : sharers_) sharer.is_before_cut = false;
     repeats_.merge(std::exchange(repeats_before_cut_, {}));
@@ -250,24 +309,23 @@ Status FileChanges::roll_back(const Borrow& borrow) {
         if (sharer.can_only_write) sharer.process = Sleeper(sharer.process.pid());
     if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
     for (const auto& offset : offsets_)
-        if (offset->restore != Restore::never && !may_seek_now(*offset)) return fail(moved_by_others(*offset));
+        if (!may_seek_now(*offset)) return fail(moved_by_others(*offset));
     std::vector<Truncation> truncations;
-    for (auto& [id, file] : appended_) {
-        if (file.is_kept || file.expected == file.original) continue;
+    for (auto& [id, file] : written_) {
+        if (!file.is_changed() || file.content == WrittenFile::Content::created) continue;
         if (!truncations.emplace_back(prepare_truncation(file, id, borrow)).lease && !try_to_keep(id))
             return fail(opened_by_others(file));
     }
     if (auto intrusion = find_intrusion(true)) return fail(intrusion->what);
     // An effect that stays may build on an append, as emptying an input does on its result.
-    for (auto& [id, file] : appended_)
-        if (repeats_.has_files() && file.expected != file.original) try_to_keep(id);
+    for (auto& [id, file] : written_)
+        if (repeats_.has_files() && file.is_changed() && !file.is_own()) try_to_keep(id);
     for (auto& truncation : truncations)
-        if (!truncation.file->is_kept) OMX_TRY(carry_out(truncation));
+        if (!truncation.file->is_kept)
+            OMX_TRY(carry_out(truncation).and_then([&] { return restore_time(*truncation.file); }));
     // A relative seek is atomic, and so shows a sharer that has come in between.
     for (const auto& offset : offsets_) {
-        if (offset->restore == Restore::never ||
-            (offset->restore == Restore::if_undisturbed && offset->actual() != offset->expected))
-            continue;
+        if (offset->restore == Restore::if_undisturbed && offset->actual() != offset->expected) continue;
         struct stat facts{};
         bool is_directory = cached_stat(offset->file.get(), facts) && S_ISDIR(facts.st_mode);
         auto now = is_directory ? offset->seek(offset->original, SEEK_SET)

@@ -2,6 +2,8 @@
 
 #include <sys/inotify.h>
 
+#include <algorithm>
+
 #include "protocol/base/file_systems.h"
 #include "supervisor/base/os/file_lease.h"
 #include "supervisor/process/open_files/file_holders.h"
@@ -33,18 +35,25 @@ PrivateFiles::Uses& PrivateFiles::Watch::current() {
     return owner_.uses_[number_];
 }
 
-// The watch comes before the lease, so that no open can fall between the two.
-std::unique_ptr<PrivateFiles::Watch> PrivateFiles::watch(int file) {
+// The watch comes before the lease, so that no open can fall between the two. Only an open file from before the
+// checkpoint can have a hidden reader. The names of a created file are checked by OwnNames.
+std::unique_ptr<PrivateFiles::Watch> PrivateFiles::watch(int file, Origin origin) {
     const auto system = file_system_of(file);
     if (!system.has_one_page_cache) return nullptr;
-    int number = inotify_.add_watch(fmt::format("/proc/self/fd/{}", file),
-                                    IN_OPEN | IN_ACCESS | IN_MODIFY | IN_CLOSE | IN_MOVE_SELF | IN_MASK_CREATE);
+    uint32_t events = IN_OPEN | IN_MODIFY | IN_CLOSE | IN_MASK_CREATE;
+    if (origin == Origin::before_checkpoint) events |= IN_ACCESS;
+    if (origin != Origin::created) events |= IN_MOVE_SELF;
+    int number = inotify_.add_watch(fmt::format("/proc/self/fd/{}", file), events);
     if (number < 0) return nullptr;
-    uses_[number] = {};
+    uses_[number] = {.file = cached_id_of(file).value_or(FileId())};
     auto watch = std::make_unique<Watch>(*this, number);
     if (!FileLease::take(file, F_WRLCK)) return nullptr;
-    bool has_missed_mapping = system.leases != FileSystem::Leases::all_writers && is_mapped_by_others(file);
-    return has_missed_mapping ? nullptr : std::move(watch);
+    const bool may_miss_mapping = system.leases != FileSystem::Leases::all_writers && origin != Origin::created;
+    return may_miss_mapping && is_mapped_by_others(file) ? nullptr : std::move(watch);
+}
+
+bool PrivateFiles::is_watched(FileId id) const {
+    return std::ranges::contains(uses_, id, [](const auto& each) { return each.second.file; });
 }
 
 void PrivateFiles::read_events() {

@@ -5,17 +5,21 @@
 #include <map>
 #include <memory>
 
+#include "loader/procfs/maps.h"
 #include "supervisor/base/os/inotify.h"
 
 namespace omx {
 
 class PrivateFiles {
 public:
+    // Where the guest's open file comes from.
+    enum class Origin : uint8_t { before_checkpoint, opened, created };
     // The events that the guest's own calls do not explain. The kernel queues one within the call that causes it.
     struct Uses {
         bool is_opened = false;  // Once, and nothing has been closed since.
         bool is_written = false;
         bool is_met = false;  // In a way that nothing can explain any more.
+        FileId file{};
     };
     // It ends when this is destroyed.
     class Watch {
@@ -46,7 +50,8 @@ public:
     PrivateFiles& operator=(const PrivateFiles&) = delete;
 
     // Null unless the file is on a local file system, and `file` is the only way in which it is open.
-    std::unique_ptr<Watch> watch(int file);
+    std::unique_ptr<Watch> watch(int file, Origin);
+    [[nodiscard]] bool is_watched(FileId) const;
 
 private:
     void read_events();

@@ -1,6 +1,7 @@
 #include "supervisor/checkpoints/undo/undo_log.h"
 
 #include <fcntl.h>
+#include <linux/kcmp.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -13,7 +14,6 @@
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
 #include "loader/procfs/descriptor_info.h"
-#include "supervisor/base/os/file_lease.h"
 #include "supervisor/base/os/spare_descriptors.h"
 #include "supervisor/base/slow_io/parcel.h"
 #include "supervisor/process/open_files/container_procfs.h"
@@ -29,16 +29,11 @@ bool is_not_open(const UndoLog::Context& context, int number) {
            !TaskStatus(context.pid).has_ended();
 }
 
-// A delegation is granted after a trial write of nothing. Fortran opens each input for writing too.
-bool changes_file(const CallHead& call) {
-    using enum FileCall;
-    const auto kind = file_call_of(call.nr, call.args);
-    return kind == writes ? call.args[2] != 0 : kind == copies || kind == resizes || kind == changes_attributes;
-}
+std::string link_to_descriptor(HomePid pid, int number) { return fmt::format("/proc/{}/fd/{}", pid.value, number); }
 
-// Such a file looks regular, but what one reader takes from it no other gets.
-bool is_consumed_by_reads(int file, bool is_in_proc) {
-    return lseek(file, 0, SEEK_CUR) < 0 || (is_in_proc && link_of_descriptor(file).ends_with("/kmsg"));
+// As `make` and `xargs` hold the stdout of their tasks.
+bool is_held_by_parent(HomePid pid, int number, int copy) {
+    return syscall(SYS_kcmp, getpid(), parent_of(pid).value, KCMP_FILE, copy, number) == 0;
 }
 
 }  // namespace
@@ -67,6 +62,14 @@ UndoLog::Descriptor* UndoLog::look_up(const Context& context, int number) {
     return &served;
 }
 
+UndoLog::Descriptor* UndoLog::add_opened(const Context& context, int number) {
+    originals_.try_emplace(number);
+    known_.erase(number);
+    auto* descriptor = look_up(context, number);
+    if (descriptor) descriptor->is_new = true;
+    return descriptor;
+}
+
 // A rollback closes new descriptors, and any close releases the process's POSIX locks on that file. Giving a descriptor
 // back takes a few free numbers above the others.
 UndoLog::Obstacles UndoLog::obstacles(const Context& context) {
@@ -91,8 +94,28 @@ bool UndoLog::note_input(const Context& context, int number, Descriptor& descrip
     const bool can_read = (descriptor.flags & O_ACCMODE) != O_WRONLY && !(descriptor.flags & O_PATH);
     if (descriptor.is_input || descriptor.kind != Descriptor::Kind::file || !can_read) return true;
     descriptor.is_input = true;
-    return inputs_.add(context.pid, fmt::format("/proc/{}/fd/{}", context.pid.value, number),
+    return inputs_.add(context.pid, link_to_descriptor(context.pid, number),
                        [&] { return get_descriptor(context.pidfd, context.pid, number); });
+}
+
+// A change also depends on its directory. ENOENT may mean that a program's interpreter or another path is missing.
+bool UndoLog::note_lookups(const Context& context, const CallHead& call, Paths paths, std::optional<int64_t> result) {
+    const auto kind = file_call_of(call.nr, call.args);
+    const bool opens_to_write = open_flags_of(call.nr, call.args).value_or(0) & (O_ACCMODE | O_CREAT | O_TRUNC);
+    const bool is_change = kind > FileCall::opens || opens_to_write;
+    const bool is_exec = call.nr == SYS_execve || call.nr == SYS_execveat;
+    for (const auto& path : paths) {
+        NameLookups::Lookup lookup{.name = {path.absolute(call.tid, context.has_own_root), path.last},
+                                   .is_for_a_change = is_change};
+        if (result == -ENOENT && paths.size() == 1 && !is_exec) lookup.exists = false;
+        if (result >= 0 && kind <= FileCall::opens) lookup.exists = true;
+        if (result >= 0 && kind == FileCall::opens)
+            lookup.opened_file = link_to_descriptor(context.pid, static_cast<int>(result.value_or(0)));
+        const std::string directory = std::filesystem::path(lookup.name.path).lexically_normal().parent_path();
+        if (is_change && !inputs_.add_lookup(context.pid, context.has_own_root, {.name = {directory}})) return false;
+        if (!inputs_.add_lookup(context.pid, context.has_own_root, std::move(lookup))) return false;
+    }
+    return true;
 }
 
 bool UndoLog::rely_on_sharers(const Context& context, int number, int copy) {
@@ -107,21 +130,49 @@ bool UndoLog::is_under_way(const std::function<bool(const Pending&)>& is_meant) 
     return std::ranges::any_of(pending_, [&](const auto& each) { return is_meant(each.second); });
 }
 
-bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind, Repeat repeat) {
-    using enum Descriptor::Kind;
+bool UndoLog::expect(const CallHead& call, CallClass kind, OnSuccess on_success) {
+    pending_[call.tid] = {.call = call, .kind = kind, .on_success = std::move(on_success)};
+    return true;
+}
+
+bool UndoLog::expect_failure(const CallHead& call) {
+    return expect(call, CallClass::barrier, [](const Context&, int64_t) { return false; });
+}
+
+bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind, Paths paths) {
     pending_.erase(call.tid);
+    if (kind == CallClass::opens) return !obstacles(context).may_hold_lock && admit_open(context, call, paths);
+    // Under "always" the other kinds of call wait for a checkpoint, which holds whatever happens later.
+    if (kind >= CallClass::syncs && context.must_be_certain) return false;
+    switch (kind) {
+        case CallClass::changes_file:
+            return admit_file_change(context, call, paths);
+        case CallClass::makes_object:
+            return expect(call, kind, [this, call](const Context& now, int64_t number) {
+                return complete_object(now, call, static_cast<int>(number));
+            });
+        case CallClass::changes_process:
+            // Afterwards a relative path would mean another directory.
+            if (!note_lookups(context, call, paths, std::nullopt) || !process_.admit(context.pid, call)) return false;
+            return expect(call, kind,
+                          [this](const Context& now, int64_t) { return process_.has_hard_limits_of(now.pid); });
+        default:
+            return admit_on_descriptor(context, call, kind);
+    }
+}
+
+bool UndoLog::admit_on_descriptor(const Context& context, const CallHead& call, CallClass kind) {
+    using enum Descriptor::Kind;
     Pending pending{.call = call, .kind = kind};
     auto number = static_cast<int>(call.args[call.nr == SYS_mmap ? 4 : 0]);
-    auto* descriptor = kind == CallClass::opens ? nullptr : look_up(context, number);
-    if (!descriptor && kind != CallClass::opens) return is_not_open(context, number);
+    auto* descriptor = look_up(context, number);
+    if (!descriptor) return is_not_open(context, number);
     const bool may_read = kind == CallClass::reads || kind == CallClass::reads_at || kind == CallClass::seeks;
-    const bool is_recorded = !may_read || note_input(context, number, *descriptor);
-    if (!is_recorded) return false;
+    if (may_read && !note_input(context, number, *descriptor)) return false;
+    const bool lists = (call.nr == SYS_getdents || call.nr == SYS_getdents64) && descriptor->kind == file;
+    if (lists && !inputs_.add_listing(context.pid, link_to_descriptor(context.pid, number))) return false;
     bool is_admitted = false;
     switch (kind) {
-        case CallClass::opens:
-            is_admitted = !obstacles(context).may_hold_lock;
-            break;
         case CallClass::closes:
             is_admitted = admit_close(context, number);
             break;
@@ -135,16 +186,24 @@ bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind
         case CallClass::sets_flags:
             return descriptor->is_new;
         case CallClass::reads_at:
-            return descriptor->kind != other &&
+            return descriptor->kind < own_stream &&
                    (call.nr != SYS_mmap || !(call.args[3] & MAP_SHARED) || !can_write(descriptor->flags));
         case CallClass::reads:
         case CallClass::seeks:
-            if (descriptor->kind == harmless_device) return true;
-            is_admitted = admit_move(context, pending, *descriptor);
+            if (descriptor->kind == harmless_device || descriptor->is_own_object()) return true;
+            is_admitted = descriptor->kind != new_socket && admit_move(context, pending, *descriptor);
             break;
         case CallClass::writes:
-            if (descriptor->kind == harmless_device) return true;
-            is_admitted = descriptor->kind == file && admit_write(context, pending, *descriptor, repeat);
+            if (descriptor->kind == harmless_device || descriptor->is_own_object()) return true;
+            is_admitted = descriptor->kind == file && admit_write(context, pending, *descriptor);
+            break;
+        case CallClass::syncs:
+            is_admitted = true;
+            break;
+        case CallClass::uses_object:
+            return descriptor->is_own_object();
+        case CallClass::connects:
+            is_admitted = descriptor->kind == new_socket;
             break;
         default:
             break;
@@ -153,24 +212,55 @@ bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind
     return is_admitted;
 }
 
-bool UndoLog::admit_close(const Context& context, int number, bool is_repeated) {
+// Our copy keeps a reader from seeing the end of a pipe, and a watcher from hearing that a file is written. It must
+// not keep a lock held, or a program from being executed.
+bool UndoLog::admit_close(const Context& context, int number) {
+    using enum Descriptor::Kind;
     const auto& descriptor = known_.at(number);
     if (auto found = obstacles(context); found.may_hold_lock || found.lacks_numbers) return false;
     if (originals_.contains(number)) return true;
-    // A copy would keep a reader from seeing the end of a pipe, a written file from being executed, or a lock held.
-    if (descriptor.kind == Descriptor::Kind::other || (can_write(descriptor.flags) && !is_repeated)) return false;
     // The text that a reader of /proc is in the middle of belongs to the descriptor's number.
-    if (descriptor.kind == Descriptor::Kind::proc_file) return false;
+    if (descriptor.kind == proc_file) return false;
+    const bool is_written = descriptor.kind == file && can_write(descriptor.flags);
+    if (context.must_be_certain && (descriptor.kind == other || can_write(descriptor.flags))) return false;
     const DescriptorInfo info(context.pid, number);
     if (info.text().empty() || !info.locks().empty() || kept_files_ >= FileChanges::kMostFiles ||
         !can_spare_descriptor(WantedFor::copy))
         return false;
     auto copy = get_descriptor(context.pidfd, context.pid, number);
     struct stat facts{};
-    if (!copy || (is_repeated && (!cached_stat(copy.get(), facts) || (facts.st_mode & S_IXUSR)))) return false;
+    if (!copy || (is_written && (!cached_stat(copy.get(), facts) || (facts.st_mode & S_IXUSR)))) return false;
+    // A named pipe or a device may serve others differently while it is open.
+    const bool is_pipe = link_of_descriptor(copy.get()).starts_with("pipe:");
+    if (descriptor.kind == other && !is_pipe && !is_held_by_parent(context.pid, number, copy.get())) return false;
     kept_files_++;
-    originals_[number] = {std::move(copy), (info.flags() & O_CLOEXEC) != 0};
+    originals_[number] = {.file = std::move(copy),
+                          .closes_on_exec = (info.flags() & O_CLOEXEC) != 0,
+                          .delays_close = descriptor.kind == other || (is_written && !context.repeats_files),
+                          .is_regular = descriptor.kind == file};
     return true;
+}
+
+bool UndoLog::has_delayed_close(HomePid pid, const std::function<bool(const Original&)>& counts) const {
+    const auto is_delayed = [&](const auto& each) {
+        const auto& [number, original] = each;
+        return original.delays_close && counts(original) && !is_held_by_parent(pid, number, original.file.get());
+    };
+    return std::ranges::any_of(originals_, is_delayed) || std::ranges::any_of(originals_before_cut_, is_delayed);
+}
+
+bool UndoLog::may_delay_close() const {
+    const auto may_delay = [](const auto& each) { return each.second.delays_close; };
+    return std::ranges::any_of(originals_, may_delay) || std::ranges::any_of(originals_before_cut_, may_delay);
+}
+
+bool UndoLog::delays_close(HomePid pid) const {
+    return has_delayed_close(pid, [](const Original&) { return true; });
+}
+
+bool UndoLog::would_notice_delayed_close(HomePid pid, uint32_t nr, CallClass kind) const {
+    if (kind == CallClass::unrelated || kind == CallClass::closes || nr == SYS_rt_sigaction) return false;
+    return has_delayed_close(pid, [nr](const Original& each) { return !each.is_regular || may_notice_open_file(nr); });
 }
 
 bool UndoLog::admit_move(const Context& context, Pending& pending, Descriptor& descriptor) {
@@ -196,226 +286,87 @@ bool UndoLog::admit_move(const Context& context, Pending& pending, Descriptor& d
     offset->can_only_write = (descriptor.flags & O_ACCMODE) == O_WRONLY;
     if (pending.is_repeated) return true;
     if (offset->restore != TrackedOffset::Restore::must) return false;
-    if (pending.kind == CallClass::reads) return offset->is_read = true;
+    if (pending.kind == CallClass::reads) return true;
     // The offset is read again after a seek or an append, which would hide another process's move.
     return !is_under_way([&](const Pending& other) { return other.offset == offset; }) &&
            offset->actual() == offset->expected;
 }
 
-bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& descriptor, Repeat repeat) {
-    if (descriptor.is_rewritten) return false;
+bool UndoLog::admit_write(const Context& context, Pending& pending, Descriptor& descriptor) {
+    using enum PrivateFiles::Origin;
     const auto& call = pending.call;
     auto number = static_cast<int>(call.args[0]);
-    auto copy = context.must_be_certain ? UniqueFd() : get_descriptor(context.pidfd, context.pid, number);
+    auto* written = changes_.find(descriptor.id);
+    if (context.must_be_certain || (written ? written->is_kept : descriptor.is_rewritten)) return false;
+    auto copy = get_descriptor(context.pidfd, context.pid, number);
     struct stat facts{};
     if (!copy || !cached_stat(copy.get(), facts) || !S_ISREG(facts.st_mode)) return false;
     bool is_positional = call.nr == SYS_pwrite64 || call.nr == SYS_pwritev;
     if (!(fcntl(copy.get(), F_GETFL) & O_APPEND))
         pending.position = is_positional ? static_cast<int64_t>(call.args[3]) : offset_in(copy.get());
-    auto* appended = changes_.find(descriptor.id);
-    if (pending.position != -1 && pending.position < (appended ? appended->original : facts.st_size)) return false;
-    if (appended && appended->is_kept) return false;
+    if (pending.position != -1 && pending.position < (written ? written->original : facts.st_size)) return false;
     if (!descriptor.is_new && !descriptor.is_checked_for_sharers && !rely_on_sharers(context, number, copy.get()))
         return false;
     descriptor.is_checked_for_sharers = true;
-    if (!appended) appended = changes_.track_size(copy.get(), descriptor.id, facts.st_size, context.private_files);
-    if (!appended) return false;
-    bool is_alone = !is_under_way([&](const Pending& other) { return other.appended == appended; });
-    if (is_alone && appended->is_written_by_others()) {
+    if (!written)
+        written = changes_.track_content(copy.get(), facts, context.private_files,
+                                         descriptor.is_new ? opened : before_checkpoint);
+    if (!written) return false;
+    bool is_alone = !is_under_way([&](const Pending& other) { return other.written == written; });
+    if (is_alone && written->is_written_by_others()) {
         context.sharers.note_shared(number);
         return false;
     }
-    if (changes_file(call)) inputs_.ignore(descriptor.id);
-    appended->number = number;
-    pending.appended = appended;
-    appended->repeat = appended->repeat.value_or(repeat) == repeat ? repeat : Repeat::never;
+    // A delegation is granted after a trial write of nothing. Fortran opens each input for writing too.
+    if (call.args[2] != 0) {
+        if (!inputs_.is_as_found(facts)) return false;
+        inputs_.ignore(descriptor.id);
+    }
+    written->number = number;
+    written->may_repeat = written->may_repeat && context.repeats_files && !may_read_back(context, number);
+    pending.written = written;
     return is_positional || admit_move(context, pending, descriptor);
 }
 
-// A database in a transaction holds a record lock, and a library's scratch file has no name.
-bool UndoLog::may_read_back(const Context& context, int number) {
-    if (auto found = obstacles(context); found.may_hold_lock || found.has_ofd_lock) return true;
-    const auto* descriptor = number < 0 ? nullptr : look_up(context, number);
-    return descriptor && descriptor->is_deleted && !descriptor->is_new;
+bool UndoLog::complete_object(const Context& context, const CallHead& call, int number) {
+    using enum Descriptor::Kind;
+    auto* descriptor = add_opened(context, number);
+    if (!descriptor) return false;
+    if (call.nr == SYS_socket)
+        descriptor->kind = new_socket;
+    else
+        descriptor->kind = descriptor->kind == file ? own_file : own_stream;
+    return true;
 }
 
-bool UndoLog::admit_repeated(const Context& context, const CallHead& call, Repeat repeat, const std::string& path) {
-    pending_.erase(call.tid), existing_.erase(call.tid);
-    auto kind = file_call_of(call.nr, call.args);
-    auto number = changed_descriptor(call);
-    auto* descriptor = kind >= FileCall::writes ? look_up(context, number) : nullptr;
-    if (descriptor && changes_file(call)) inputs_.ignore(descriptor->id);
-    if (repeat == Repeat::progress && kind == FileCall::writes)
-        return descriptor && changes_.keep(descriptor->id, repeat);
-    // A lock that is held meanwhile may be what keeps others away from this file.
-    for (const auto& [other_number, other] : known_)
-        if (other.is_locked && (!descriptor || other.id != descriptor->id)) return false;
-    if (kind == FileCall::opens) {
-        pending_[call.tid] = {.call = call, .kind = CallClass::opens, .is_repeated = true, .path = path};
-    }
-    if (kind < FileCall::writes) return true;
-    if (!descriptor || descriptor->kind != Descriptor::Kind::file) return false;
-    switch (kind) {
-        case FileCall::closes:
-            if (!admit_close(context, number, true)) return false;
-            return pending_[call.tid] = {.call = call, .kind = CallClass::closes}, true;
-        case FileCall::locks:
-            return admit_lock(context, number, *descriptor);
-        case FileCall::copies: {
-            const auto* source = look_up(context, copied_descriptor(call));
-            return source && source->is_new && descriptor->is_new && changes_.keep(descriptor->id, repeat);
-        }
-        case FileCall::writes:
-        case FileCall::seeks:
-            return admit_repeated_move(context, call, *descriptor);
-        case FileCall::resizes:
-            // That consumes an input, as a removal does.
-            if (call.nr == SYS_ftruncate && call.args[1] == 0 && !descriptor->is_rewritten) return false;
-            return changes_.keep(descriptor->id, repeat);
-        default:
-            return true;
-    }
-}
-
-// An offset that serves only for writing is put back unless another process has moved it too, whose bytes would then be
-// overwritten. One from which the guest can read must be exact.
-bool UndoLog::admit_repeated_move(const Context& context, const CallHead& call, Descriptor& descriptor) {
-    bool can_only_write = (descriptor.flags & O_ACCMODE) == O_WRONLY, is_seek = call.nr == SYS_lseek;
-    Pending pending{.call = call,
-                    .kind = is_seek ? CallClass::seeks : CallClass::writes,
-                    .position = descriptor.flags & O_APPEND ? -1 : 0,
-                    .is_repeated = can_only_write};
-    bool needs_offset = call.nr != SYS_pwrite64 && call.nr != SYS_pwritev && !(can_only_write && pending.position < 0);
-    if (needs_offset && !admit_move(context, pending, descriptor)) return false;
-    if (!changes_.keep(descriptor.id, Repeat::file)) return false;
-    if (is_seek && pending.offset && pending.offset->actual() != pending.offset->expected) return false;
-    return pending_[call.tid] = pending, true;
-}
-
-// HDF5 locks each file that it creates. Closing the descriptor takes that back, if nobody else has opened the file.
-bool UndoLog::admit_lock(const Context& context, int number, Descriptor& descriptor) {
-    auto copy = descriptor.is_rewritten ? get_descriptor(context.pidfd, context.pid, number) : UniqueFd();
-    if (!copy || !FileLease::take(copy.get(), F_WRLCK)) return false;
-    auto* file = changes_.find(descriptor.id);
-    if (!file) file = changes_.track_size(copy.get(), descriptor.id, 0, context.private_files);
-    if (!file || !changes_.keep(descriptor.id, Repeat::file)) return false;
-    return file->is_locked = descriptor.is_locked = true;
-}
-
-bool UndoLog::complete_repeated_open(const Context& context, const Pending& open, int number) {
-    const auto& call = open.call;
-    originals_.try_emplace(number);
-    known_.erase(number);
-    auto* descriptor = look_up(context, number);
-    if (!descriptor || descriptor->kind != Descriptor::Kind::file) return false;
-    descriptor->is_new = true;
-    descriptor->is_rewritten = call.nr == SYS_creat || (call.args[call.nr == SYS_openat ? 2 : 1] & O_TRUNC);
-    if (descriptor->is_rewritten) {
-        names_.note_rewritten(open.path);
-        inputs_.ignore(descriptor->id);
-    }
-    explain_own_open(context, number);
-    return changes_.keep(descriptor->id, Repeat::file);
-}
-
-// A rollback needs the only open file for its lease, and truncates through it.
-bool UndoLog::explain_own_open(const Context& context, int number) {
-    const auto& descriptor = known_.at(number);
-    auto* appended = changes_.find(descriptor.id);
-    if (!appended || !can_write(descriptor.flags)) return false;
-    auto copy = get_descriptor(context.pidfd, context.pid, number);
-    auto lease = copy ? FileLease::take(copy.get(), F_WRLCK) : nullptr;
-    if (lease && !(appended->is_locked && appended->watch->uses().is_met)) appended->watch->explain_open();
-    return lease != nullptr;
-}
-
-bool UndoLog::is_rewriting() const {
-    return std::ranges::any_of(known_, [](const auto& each) { return each.second.is_rewritten; });
-}
-
-void UndoLog::cut() {
-    originals_before_cut_ = std::exchange(originals_, {});
-    known_.clear();
-    existing_.clear();
-    obstacles_.reset();
-    kept_files_ = 0;
-    names_ = {};
-    changes_.cut();
-    inputs_.cut();
-}
-
-void UndoLog::forget_before_cut() {
-    originals_before_cut_.clear();
-    changes_.forget_before_cut();
-    inputs_.forget_before_cut();
-}
-
-void UndoLog::remove_cut() {
-    for (auto& [number, original] : std::exchange(originals_before_cut_, {})) {
-        kept_files_ += static_cast<bool>(original.file);
-        originals_[number] = std::move(original);
-    }
-    changes_.remove_cut();
-    inputs_.remove_cut();
-}
-
-// An appended file is held already. Before Linux 6.10 even O_PATH would raise an event there.
-bool UndoLog::expect_existing(HomeTid tid, const std::string& path, const struct stat& seen) {
-    auto& existing = existing_[tid] = {.id = {seen.st_dev, seen.st_ino}};
-    if (changes_.find(existing.id)) return true;
-    MountView mounts(tid);
-    existing.path = find_local_file(path, mounts);
-    return cached_id_of(existing.path.get()) == existing.id;
-}
-
-bool UndoLog::complete_open(const Context& context, const CallHead& call, int number) {
-    auto existing = existing_.extract(call.tid);
-    originals_.try_emplace(number);
-    auto copy = get_descriptor(context.pidfd, context.pid, number);
-    if (!copy && errno == kServed) {
-        known_.erase(number);
-        auto* served = look_up(context, number);
-        if (served) served->is_new = true;
-        return served && served->kind == Descriptor::Kind::file &&
-               !(call.args[call.nr == SYS_openat ? 2 : 1] & O_CREAT) && note_input(context, number, *served);
-    }
-    if (!copy) return false;
-    auto& descriptor = known_[number] = describe(copy.get());
-    descriptor.is_new = true;
-    if ((descriptor.flags & O_PATH) || descriptor.kind == Descriptor::Kind::harmless_device) return true;
-    bool may_create = call.args[call.nr == SYS_openat ? 2 : 1] & O_CREAT;
-    if (may_create && (!existing || existing.mapped().id != descriptor.id)) return false;
-    if (const auto* appended = changes_.find(descriptor.id))
-        return explain_own_open(context, number) || appended->is_kept ||
-               changes_.keep(descriptor.id, appended->repeat.value_or(Repeat::never));
-    return descriptor.kind != Descriptor::Kind::other &&
-           !is_consumed_by_reads(copy.get(), descriptor.kind == Descriptor::Kind::proc_file) &&
-           note_input(context, number, descriptor);
-}
-
-bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result) {
+bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result, std::span<const int> pair) {
     auto node = pending_.extract(tid);
     if (!node) return true;
-    const auto& [call, kind, offset, appended, position, is_repeated, path] = node.mapped();
+    const auto& [call, kind, offset, written, position, is_repeated, on_success] = node.mapped();
     auto number = static_cast<int>(call.args[0]), made = static_cast<int>(result);
     if (kind == CallClass::closes) known_.erase(number);
-    if (result < 0) return existing_.erase(tid), true;
-    if (kind == CallClass::barrier) return false;
-    if (kind == CallClass::opens)
-        return is_repeated ? complete_repeated_open(context, node.mapped(), made) : complete_open(context, call, made);
+    // The C library tries nscd's socket for each user's name. The kernel reports an error of a writeback only once.
+    if (kind == CallClass::connects) return result == -ENOENT;
+    if (kind == CallClass::syncs) return result >= 0 || result == -EINVAL;
+    // These may have allocated or copied a part before their failure.
+    if (result < 0 && kind == CallClass::changes_file && written) return written->follow_change();
+    if (result < 0) return true;
+    if (on_success && !pair.empty()) return on_success(context, pair.front()) && on_success(context, pair.back());
+    if (on_success) return on_success(context, result);
+    if (kind == CallClass::changes_file) return !written || written->follow_change();
     if (kind == CallClass::duplicates && made != number) {
         originals_.try_emplace(made);
         known_.erase(made);
         if (auto source = known_.find(number); source != known_.end()) known_[made] = source->second;
     }
-    if (appended && result > 0) {
-        appended->expected = std::max(appended->expected, (position == -1 ? appended->expected : position) + result);
-        appended->watch->explain_write();
+    if (written && result > 0) {
+        written->expected = std::max(written->expected, (position == -1 ? written->expected : position) + result);
+        written->watch->explain_write();
     }
     bool is_counted = kind == CallClass::reads || (kind == CallClass::writes && position != -1);
     if (offset) offset->expected = is_counted ? offset->expected + result : offset->actual();
     // A sharer's write could have merged with this call's event, and its seek with this call's offset.
-    return !(appended || (offset && !is_counted)) || changes_.check_sharers().has_value();
+    return !(written || (offset && !is_counted)) || changes_.check_sharers().has_value();
 }
 
 bool UndoLog::admit_delegated_open(const Context& context, int number) {
@@ -430,46 +381,117 @@ void UndoLog::forget_descriptors() {
     obstacles_.reset();
 }
 
-std::optional<FileId> UndoLog::id_behind(const Context& context, int number) {
-    const auto* descriptor = look_up(context, number);
-    return descriptor ? std::optional(descriptor->id) : std::nullopt;
+void UndoLog::cut() {
+    release_kept_files();
+    originals_before_cut_ = std::exchange(originals_, {});
+    process_before_cut_ = std::exchange(process_, {});
+    known_.clear();
+    obstacles_.reset();
+    kept_files_ = 0;
+    repeated_names_ = {};
+    changes_.cut();
+    own_names_.cut();
+    inputs_.cut();
+}
+
+void UndoLog::forget_before_cut() {
+    originals_before_cut_.clear();
+    process_before_cut_ = {};
+    changes_.forget_before_cut();
+    own_names_.forget_before_cut();
+    inputs_.forget_before_cut();
+}
+
+void UndoLog::remove_cut() {
+    for (auto& [number, original] : std::exchange(originals_before_cut_, {})) {
+        kept_files_ += static_cast<bool>(original.file);
+        originals_[number] = std::move(original);
+    }
+    process_before_cut_.append(std::move(process_));
+    process_ = std::exchange(process_before_cut_, {});
+    changes_.remove_cut();
+    own_names_.remove_cut();
+    inputs_.remove_cut();
 }
 
 std::optional<FileId> UndoLog::file_behind(const Context& context, int number) {
     const auto* descriptor = look_up(context, number);
-    return descriptor && descriptor->kind != Descriptor::Kind::other ? std::optional(descriptor->id) : std::nullopt;
+    return descriptor && descriptor->kind < Descriptor::Kind::own_stream ? std::optional(descriptor->id) : std::nullopt;
+}
+
+bool UndoLog::is_own_stream(int number) const {
+    const auto found = known_.find(number);
+    return found != known_.end() && found->second.kind == Descriptor::Kind::own_stream;
 }
 
 bool UndoLog::concerns(const Context& context, int number) {
-    return originals_.contains(number) || originals_before_cut_.contains(number) ||
+    return originals_.contains(number) || originals_before_cut_.contains(number) || may_delay_close() ||
            (!changes_.is_empty() && file_behind(context, number));
+}
+
+bool UndoLog::is_empty() const {
+    return originals_.empty() && originals_before_cut_.empty() && changes_.is_empty() && own_names_.is_empty() &&
+           process_.is_empty() && process_before_cut_.is_empty() && pending_.empty();
 }
 
 std::string UndoLog::find_intrusion(const Context& context) {
     // The event of the guest's own open comes before its result.
     if (is_under_way([](const Pending& each) { return each.kind == CallClass::opens; })) return {};
-    auto intrusion =
-        changes_.find_intrusion(!is_under_way([](const Pending& each) { return each.appended || each.offset; }));
+    const auto moves = [](const Pending& each) {
+        return each.written || each.offset || each.kind == CallClass::changes_file;
+    };
+    auto intrusion = changes_.find_intrusion(!is_under_way(moves));
     if (intrusion && intrusion->shared_number >= 0) context.sharers.note_shared(intrusion->shared_number);
     return intrusion ? intrusion->what : "";
 }
 
-Result<std::map<int, UndoLog::Original>> UndoLog::roll_back(const Context& context) {
+// The guest's own change would look like another's until its call is complete.
+Status UndoLog::check_some(const Context& context, size_t most) {
+    const auto changes_names = [](const Pending& each) {
+        return each.kind == CallClass::opens || each.kind == CallClass::changes_file;
+    };
+    if (is_under_way(changes_names)) return {};
+    release_kept_files();
+    OMX_TRY(own_names_.check());
+    return inputs_.check_some(context.pid, most);
+}
+
+Result<UndoLog::Restoration> UndoLog::roll_back(const Context& context) {
     for (const auto& [number, descriptor] : known_)
-        if (auto* appended = changes_.find(descriptor.id); appended && can_write(descriptor.flags))
-            appended->number = number;
-    OMX_TRY(changes_.roll_back([&](int number) { return get_descriptor(context.pidfd, context.pid, number); }));
-    return std::move(originals_);
+        if (auto* written = changes_.find(descriptor.id); written && can_write(descriptor.flags))
+            written->number = number;
+    // The guest may have closed the only open file, through which it has written.
+    const auto borrow = [&](int number, FileId id) {
+        auto copy = get_descriptor(context.pidfd, context.pid, number);
+        for (const auto& [closed, original] : originals_)
+            if (original.file && cached_id_of(original.file.get()) == id)
+                copy.reset(fcntl(original.file.get(), F_DUPFD_CLOEXEC, 0));
+        return copy;
+    };
+    if (const auto intrusion = changes_.find_intrusion(true)) return fail(intrusion->what);
+    release_kept_files();
+    OMX_TRY(own_names_.check());
+    OMX_TRY(process_.restore_limits(context.pid));
+    OMX_TRY(changes_.roll_back(borrow));
+    release_kept_files();
+    OMX_TRY(own_names_.remove_all());
+    // Another process may have opened a file in the instant before its removal.
+    OMX_TRY(changes_.check_created_files());
+    return Restoration{std::move(originals_), std::move(process_)};
+}
+
+bool UndoLog::can_be_saved() const {
+    return !changes_.has_written() && own_names_.is_empty() && pending_.empty() && !may_delay_close();
 }
 
 // The former address of each tracked offset tells the next supervisor which descriptors refer to it.
 void UndoLog::save(Parcel& parcel) const {
-    parcel.put(known_, originals_, changes_, names_, inputs_, kept_files_);
+    parcel.put(known_, originals_, changes_, repeated_names_, process_, inputs_, kept_files_);
     for (const auto& offset : changes_.offsets()) parcel.put(std::bit_cast<uintptr_t>(offset.get()));
 }
 
 void UndoLog::load(Parcel& parcel) {
-    parcel.get(known_, originals_, changes_, names_, inputs_, kept_files_);
+    parcel.get(known_, originals_, changes_, repeated_names_, process_, inputs_, kept_files_);
     std::map<uintptr_t, TrackedOffset*> moved;
     for (const auto& offset : changes_.offsets()) moved[parcel.take<uintptr_t>()] = offset.get();
     for (auto& [number, descriptor] : known_) descriptor.offset = moved[std::bit_cast<uintptr_t>(descriptor.offset)];

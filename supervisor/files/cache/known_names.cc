@@ -275,9 +275,10 @@ void KnownNames::make_room(bool pinned) {
 }
 
 // Most files are asked for once, and a watcher would see home's own open of one of the user's.
-void KnownNames::note_request(const std::string& path, const Wish& wish) {
+void KnownNames::note_request(const std::string& path, const Wish& wish, const std::function<bool(FileId)>& must_not_open) {
     struct stat facts{};
     if (!watched(split_path(path).first) || lstat(MountedPath(path).c_str(), &facts) < 0 || !S_ISREG(facts.st_mode)) return;
+    if (must_not_open && must_not_open({facts.st_dev, facts.st_ino})) return;
     if (requested_.size() >= kMostNames) requested_.clear();
     const bool is_repeated = !requested_.insert(path).second;
     if (is_repeated || (wish.pins && (facts.st_uid != geteuid() || is_below(inner_path_of(path), "/usr")))) tell_file(path, wish);

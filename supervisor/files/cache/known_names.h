@@ -9,6 +9,7 @@
 #include <map>
 #include <unordered_set>
 
+#include "loader/procfs/maps.h"
 #include "protocol/metadata/name_tree.h"
 #include "supervisor/files/cache/polled_names.h"
 #include "supervisor/files/cache/watched_files.h"
@@ -26,7 +27,7 @@ public:
     // Tells the names on the way. `from`: where a relative path begins.
     NameTree::Found walk(std::string_view path, const std::string& from, bool follows);
     // A guest has had to ask home for this file. It is told if it is likely to be asked for again.
-    void note_request(const std::string& path, const Wish&);
+    void note_request(const std::string& path, const Wish&, const std::function<bool(FileId)>& must_not_open = {});
     // Tells the attributes of a regular file in a directory that has been walked to.
     void tell_file(const std::string& path, const Wish&);
     // Likewise of a directory, with its entries if it is pinned. False: they wouldn't hold.

@@ -127,7 +127,7 @@ PinId MetadataServer::tell_of_names(Thread& t, int64_t result, const cache::Open
     bool wants_more = result >= 0 && !found.path.empty() && (opened || question->wants == facts || wish.permissions);
     if (!wants_more) return 0;
     if (!is_observed_ && found.kind == NameKind::directory) known_names_.tell_directory(found.path, wish);
-    else if (!is_observed_) known_names_.note_request(found.path, wish);
+    else if (!is_observed_) known_names_.note_request(found.path, wish, hooks_.is_private_file);
     if (!opened) return 0;
     found = known_names_.walk(found.path, "", false);
     bool is_same = found.pin && found.facts->st_dev == opened->facts.st_dev && found.facts->st_ino == opened->facts.st_ino;
@@ -232,7 +232,7 @@ bool MetadataServer::open_pinned(Thread& t, const CallHead& head) {
         return t.told.waiting.push_back(open_by_path(t, *view->pinned(head.args[0]), static_cast<int>(head.args[2] & kKept), number)), true;
     auto pin = pins_.find(head.args[0]);
     if (!pin) return false;
-    on_cached_open_(*t.process, pin->get());
+    hooks_.on_cached_open(*t.process, pin->get());
     // O_NOFOLLOW would refuse the link in /proc, unless something follows that.
     auto flags = head.args[2] & (head.args[2] & O_DIRECTORY ? kKept : kKept & ~uint64_t{O_NOFOLLOW});
     if (views_.has_had_view(t.process->pid)) return t.told.waiting.push_back(open_by_passing(t, pin, static_cast<int>(flags), number)), true;
@@ -319,7 +319,24 @@ bool MetadataServer::apply(const cache::NoteMapped& note) {
 
 bool MetadataServer::apply(const cache::NoteOpened& note) {
     auto t = table_.thread(note.tid);
-    if (auto pin = t ? pins_.find(note.pin) : nullptr) on_cached_open_(*t->process, pin->get());
+    if (auto pin = t ? pins_.find(note.pin) : nullptr) hooks_.on_cached_open(*t->process, pin->get());
+    return true;
+}
+
+bool MetadataServer::apply(const cache::NoteLookup& note) {
+    const auto path = as_text(note.path);
+    if (!path.starts_with('/') || path.contains('\0') || path.size() > 2 * PATH_MAX) return false;
+    if (auto t = table_.thread(note.tid)) hooks_.on_cached_lookup(*t->process, note);
+    return true;
+}
+
+// An image has no pin of ours, and does not change.
+bool MetadataServer::apply(const cache::NoteListed& note) {
+    const auto& [pin, tid, fd] = note.directory;
+    auto t = table_.thread(tid);
+    if (!t) return true;
+    auto directory = pin ? pins_.find(pin) : std::make_shared<UniqueFd>(path_of_descriptor(tid, fd));
+    if (directory && *directory) hooks_.on_cached_listing(*t->process, directory->get());
     return true;
 }
 

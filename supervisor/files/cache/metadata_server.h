@@ -22,11 +22,15 @@ struct MetadataServerDeps {
 
 class MetadataServer : MetadataServerDeps, DeputyNames {
 public:
-    // The node has opened a file for a guest, and `pin` is our descriptor for it.
-    using OnCachedOpen = std::function<void(Process&, int pin)>;
+    struct Hooks {
+        // The node has opened or listed this file for a guest. We have the descriptor.
+        std::function<void(Process&, int file)> on_cached_open, on_cached_listing;
+        std::function<void(Process&, const cache::NoteLookup&)> on_cached_lookup;
+        // Whether a guest's undo log watches the file, and would take our open for another process's.
+        std::function<bool(FileId)> is_private_file;
+    };
 
-    MetadataServer(const MetadataServerDeps& deps, OnCachedOpen on_cached_open)
-        : MetadataServerDeps(deps), on_cached_open_(std::move(on_cached_open)) {
+    MetadataServer(const MetadataServerDeps& deps, Hooks hooks) : MetadataServerDeps(deps), hooks_(std::move(hooks)) {
         inotify_.run_in(loop_);
         known_names_.on_late_news([this] { watch_names(); });
     }
@@ -69,9 +73,11 @@ private:
     bool apply(const cache::NoteRead&);
     bool apply(const cache::NoteMapped&);
     bool apply(const cache::NoteOpened&);
+    bool apply(const cache::NoteLookup&);
+    bool apply(const cache::NoteListed&);
     bool apply(const cache::Release& release) { return keeps_pins_ || pins_.release(release.retired); }
 
-    OnCachedOpen on_cached_open_;
+    Hooks hooks_;
 
     Alarm names_look_{loop_, [this] { watch_names(); }};
     PinnedFiles pins_{setup_.node_features.has(Feature::no_pins) ? 0 : PinnedFiles::default_capacity()};

@@ -150,7 +150,10 @@ private:
     MigrationRequests requests_{};
     FileServer file_server_{{link_, stats_, kept_, table_, session_}, setup_.limits.files};
     MetadataServer metadata_{{setup_, loop_, link_, stats_, kept_, table_, session_, file_server_},
-        std::bind_front(&Protections::note_input, &protections_)};
+        {.on_cached_open = std::bind_front(&Protections::note_input, &protections_),
+         .on_cached_listing = std::bind_front(&Protections::note_listing, &protections_),
+         .on_cached_lookup = std::bind_front(&Protections::note_lookup, &protections_),
+         .is_private_file = std::bind_front(&Protections::is_private_file, &protections_)}};
     HomeProcfs procfs_{{setup_, link_, stats_, kept_, table_, session_, file_server_},
         {.reply = std::bind_front(&SyscallServer::reply, &syscalls_),
          .ask_elsewhere = [this](const ProcPath& path, auto on_text) { return proc_queries_.ask(path, false, std::move(on_text)); },

@@ -39,14 +39,31 @@ void plan_return(DeputyProcess& p, int number, UndoLog::Original original) {
     });
 }
 
+void plan_process_rollback(DeputyProcess& p, ProcessChanges changes) {
+    auto& homecoming = *p.homecoming;
+    if (const auto mask = changes.umask()) plan_ops(homecoming, {op(SYS_umask, {*mask})});
+    auto directory = std::make_shared<UniqueFd>(changes.take_directory());
+    if (!*directory) return;
+    p.names_from.reset();
+    plan_inbox(p);
+    homecoming.work.emplace_back([&p, directory] { return send_to_inbox(p, std::array{directory->get()}); });
+    homecoming.work.emplace_back([&p, &homecoming]() -> Result<Errand> {
+        const auto received = as_argument(OMX_VALUE(read_inbox(p, 1)).front());
+        const auto inbox = as_argument(std::exchange(homecoming.own_descriptor, -1));
+        return Errand{op(SYS_fchdir, {received}), op(SYS_close, {received}), op(SYS_close, {inbox})};
+    });
+}
+
 }  // namespace
 
-void plan_descriptor_rollback(DeputyProcess& p, std::map<int, UndoLog::Original> originals) {
+void plan_descriptor_rollback(DeputyProcess& p, UndoLog::Restoration restoration) {
     auto& homecoming = *p.homecoming;
+    auto& originals = restoration.descriptors;
     Errand closes;
     for (const auto& [number, original] : originals)
         closes.push_back(op(SYS_close, {as_argument(number)}, OMX_OP_MAY_FAIL));
     plan_ops(homecoming, std::move(closes));
+    plan_process_rollback(p, std::move(restoration.process));
     std::erase_if(originals, [](const auto& each) { return !each.second.file; });
     if (originals.empty()) return;
     // Another process may have lowered the limit since they were closed. The last errand holds it until it has run.

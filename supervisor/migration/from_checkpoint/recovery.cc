@@ -4,6 +4,8 @@
 #include <fcntl.h>
 #include <sys/syscall.h>
 
+#include <ranges>
+
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
 #include "protocol/base/clocks.h"
@@ -49,14 +51,32 @@ Status copy_unmapped_files(Homecoming& homecoming, const Checkpoint& checkpoint)
     return {};
 }
 
+// A signal that waits behind the present masks would end or stop the process under the former ones.
+bool has_signal_for_later_state(const DeputyProcess& p, const Checkpoint& checkpoint) {
+    const auto& image = checkpoint.image;
+    uint64_t waiting = 0, blocked_then = ~uint64_t{0};
+    for (const auto& thread : image.threads) blocked_then &= thread.blocked;
+    for (const auto& [tid, t] : p.threads) {
+        const TaskStatus status(tid);
+        waiting |= status.pending() & status.mask("SigBlk") & ~t->blocked_for_call & ~blocked_then;
+    }
+    return std::ranges::any_of(std::views::iota(1, 1 + static_cast<int>(image.actions.size())), [&](int signal) {
+        const bool was_harmless =
+            image.actions.at(static_cast<size_t>(signal - 1)).handler || ignored_by_default(signal);
+        return (waiting & bit(signal)) && (!was_harmless || checkpoint.actions.contains(signal));
+    });
+}
+
 void plan_action_rollback(DeputyProcess& p, const ActionChanges& changes) {
     auto& homecoming = *p.homecoming;
     auto& image = present(homecoming.image);
     for (uint64_t signal = 1; signal <= image.actions.size(); signal++) {
         if (!changes.contains(static_cast<int>(signal))) continue;
+        const auto& former = image.actions.at(signal - 1);
+        if (signal == SIGTRAP) p.trap_action = former.handler ? std::optional(former) : std::nullopt;
         // Otherwise a present handler would count as used up, and be reset afterwards.
         image.handled |= bit(static_cast<int>(signal));
-        homecoming.work.emplace_back([&p, signal, action = image.actions.at(signal - 1)] {
+        homecoming.work.emplace_back([&p, signal, action = former] {
             auto address = own_data(*p.threads.at(p.homecoming->lead), &action, sizeof action);
             return std::vector{op(SYS_rt_sigaction, {signal, address, 0, sizeof action.mask})};
         });
@@ -195,8 +215,10 @@ bool Recovery::end_newer_threads(Process& p, const Checkpoint& checkpoint) {
 void Recovery::roll_back(Process& p, Rollback& rollback) {
     auto& guest = *protections_.find(p.pid);
     auto& epoch = present(guest.epoch);
-    auto originals = epoch.undo.roll_back(protections_.context_of(p, guest));
-    if (!originals) return on_failure(p, originals.error().what);
+    if (has_signal_for_later_state(p, epoch.checkpoint))
+        return on_failure(p, "it has got a signal that it has blocked since its checkpoint");
+    auto restoration = epoch.undo.roll_back(protections_.context_of(p, guest));
+    if (!restoration) return on_failure(p, restoration.error().what);
     rollback.repeats = std::move(epoch.undo.repeats());
     auto& checkpoint = rollback.checkpoint.emplace(std::move(epoch.checkpoint));
     auto& homecoming = p.begin_homecoming(MigrationKind::incoming);
@@ -232,7 +254,7 @@ void Recovery::roll_back(Process& p, Rollback& rollback) {
     for (auto& signal : homecoming.signals)
         if (!homecoming.state_of(signal.tid)) signal.tid = HomeTid();
     plan_action_rollback(p, checkpoint.actions);
-    plan_descriptor_rollback(p, std::move(*originals));
+    plan_descriptor_rollback(p, std::move(*restoration));
     incoming_.make_room(p);
 }
 
@@ -297,7 +319,7 @@ void Recovery::announce(Process& p, const Announcement& news, const Repeats& rep
     auto line = fmt::format("{}; {} ({}) continues{} from {}{}", news.what, program, p.pid.value,
                             is_away ? place : " at home", from, repeats.warning());
     say_(line);
-    ProgressOutputs(setup_.messages.get(), setup_.command).repeat_line(repeats, p.pid, line);
+    ProgressOutputs::repeat_line(repeats, line);
     MoveEvent event{.pid = p.pid.value,
                     .program = p.program,
                     .from = news.former_node,

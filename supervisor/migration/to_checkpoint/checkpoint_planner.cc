@@ -17,8 +17,6 @@ namespace {
 constexpr double kLongestRest = 0.5, kRetry = 0.1;
 // A checkpoint this short sends too little to matter for the link.
 constexpr double kSmallPause = 0.025;
-// This only brings a checkpoint forward in time. A rollback looks at all inputs.
-constexpr size_t kInputsPerCheck = 64;
 constexpr unsigned kMostMisses = 5, kMostRefusals = 3;
 
 bool is_in_call(const DeputyProcess& p) {
@@ -55,7 +53,7 @@ void CheckpointPlanner::tick() {
     double now = monotonic_seconds(), next = now + kLongestRest;
     if (now >= next_input_check_) {
         next_input_check_ = now + kLongestRest;
-        protections_.check_inputs(kInputsPerCheck);
+        protections_.check_some_inputs();
     }
     std::vector<HomePid> pids;
     for (const auto& [pid, guest] : protections_.all()) pids.push_back(pid);
