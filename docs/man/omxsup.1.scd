@@ -31,6 +31,7 @@ omxsup jobs
 omxsup cancel sweep
 omxsup run --wide --summary -- sh -c 'make -j$(nproc)'
 omxsup top
+omxsup give-up far
 ```
 
 # COMMANDS

@@ -75,6 +75,8 @@ enum class FrameType : uint16_t {
     join_peer = 81,    // node -> node: opens a peer link (remote/links/peers/peer_links.h)
     route = 82,        // home -> node: a peer link for a guest's pages (protocol/security/route_messages.h)
     compressed = 83,   // both ways: another frame, which the link unpacks
+    activity = 84,     // home -> node: which guests have run? node -> home: these (protocol/wire/activity.h)
+    silence = 85,      // supervisor -> command: the `placed` that follow are of guests whose node does not answer
 };
 // The id of an `ending` frame from a node that goes on without guests.
 constexpr uint64_t kNodeExpels = 1;

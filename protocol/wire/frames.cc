@@ -82,4 +82,6 @@ bool ClockFrame::is_sound() const {
     return is_uptime(monotonic) && is_date(realtime) && is_date(tai) && is_uptime(boottime) && is_uptime(raw);
 }
 
+std::string job_has_ended_on(std::string_view node) { return fmt::format("the job has ended on {}", printable(node)); }
+
 }  // namespace omx

@@ -62,6 +62,9 @@ struct Hello {
     }
 };
 
+// How a daemon refuses to resume a link that it does not know. Its name tells home that no other machine has answered.
+std::string job_has_ended_on(std::string_view node);
+
 struct Refuse {
     LineText reason;
 };

@@ -113,6 +113,7 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::pace: return dispatch(f, *this, &Worker::on_pace);
         case FrameType::go_on: return dispatch(f, destination_, &MigrationDestination::on_go_on);
         case FrameType::proc_ask: return dispatch(f, procfs_, &NodeProcfs::on_proc_ask);
+        case FrameType::activity: return activity_.answer();
         case FrameType::clock: return dispatch(f, *this, &Worker::on_clock);
         case FrameType::written: return dispatch(f, source_, &MigrationSource::on_written);
         case FrameType::used: return dispatch(f, timekeeper_, &Timekeeper::on_used);

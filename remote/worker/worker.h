@@ -15,6 +15,7 @@
 #include "remote/files/mappings/guest_mappings.h"
 #include "remote/files/mappings/remote_accesses.h"
 #include "remote/files/pieces/piece_reader.h"
+#include "remote/files/procfs/activity_meter.h"
 #include "remote/files/procfs/node_procfs.h"
 #include "remote/forwarding/island/fast_path.h"
 #include "remote/forwarding/island/journals.h"
@@ -99,6 +100,7 @@ private:
     CheckpointSource checkpoints_{setup_, link_, guests_, snapshots_, std::bind_front(&MigrationSource::on_come, &source_)};
     NodeProcfs procfs_{link_, guests_, session_,
         {.file_of = std::bind_front(&GuestMappings::file_of, &mappings_)}};
+    ActivityMeter activity_{link_, guests_};
     CachedFiles cached_files_{contents_, std::bind_front(&OneWayCalls::tell_message, &one_way_)};
     MetadataCache metadata_{guests_, cached_files_, std::bind_front(&Journals::before_names, &journals_),
         std::bind_front(&OneWayCalls::tell_message, &one_way_)};

@@ -5,8 +5,8 @@ import select
 import socket
 import struct
 
-from harness.frames import (ARRIVAL, CACHE, CALL, CLOCK, EXPECT, EXPECTED, GO_ON, GONE, HELLO, IMAGE, IMAGE_DONE,
-                            NAMES, PAGES, PING, PROC_ASK, PROC_TOLD, READY, REPLY, frame, text)
+from harness.frames import (ACTIVITY, ARRIVAL, CACHE, CALL, CLOCK, EXPECT, EXPECTED, GO_ON, GONE, HELLO, IMAGE,
+                            IMAGE_DONE, NAMES, PAGES, PING, PROC_ASK, PROC_TOLD, READY, REPLY, frame, text)
 
 READ, WRITE, LSEEK, CLONE, GETPPID = 0, 1, 8, 56, 110
 TOKEN = bytes(range(16))
@@ -50,9 +50,11 @@ class Peer:
 
     def _is_no_news(self, kind, number, body):
         """The time is told now and then, unasked; a slow node is probed; and `omxsup ps` in a test beside this one asks about our process, too."""
+        if kind == ACTIVITY:
+            self.send(ACTIVITY, struct.pack("<I", 0))
         if kind == PROC_ASK:
             self.send(PROC_TOLD, struct.pack("<iII", errno.ESRCH, 0, 0), number)
-        return kind in (PROC_ASK, CACHE, NAMES) or (kind, body) == (PING, b"") or kind == CLOCK and body[:8] == bytes(8)
+        return kind in (PROC_ASK, ACTIVITY, CACHE, NAMES) or (kind, body) == (PING, b"") or kind == CLOCK and body[:8] == bytes(8)
 
     def _exactly(self, size):
         data = b""

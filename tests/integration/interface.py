@@ -46,6 +46,7 @@ FLAGS = {
     "checkpoint": "--json",
     "jobs": "-a --all --json",
     "cancel": "--kill-after",
+    "give-up": "--force",
     "save": "--exit --save-secrets",
     "restore": "--truncate-outputs --accept --info --json --name --on --to --local-node --home --nodes --recover "
                "--save-to --save-every --save-secrets --no-save --grace --allow-richer-cpus --insecure",

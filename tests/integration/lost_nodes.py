@@ -38,6 +38,11 @@ while True:
 ENDS_ALONE = rb"omxsup: process %d \(/usr/bin/python3 -S -c [^\n]+\) ends while node \S+ does not answer; its output "
 
 
+def without_notices(errors):
+    """A job says these after ten seconds of silence, which a busy machine can reach in any test."""
+    return re.sub(rb"(?m)^omxsup: node \S+ (has not answered for |answers again).*\n", b"", errors)
+
+
 def pid_from(ctx, job):
     return int(read_line(job.stdout.fileno(), ctx.stage.timeout_s).lstrip(b"."))
 
@@ -73,7 +78,7 @@ def case_signals_act_while_a_node_is_cut_off(ctx):
         for job, number in struck:
             job.send_signal(number)
         for job, number in struck:
-            err = job.communicate(timeout=ctx.stage.timeout_s)[1]
+            err = without_notices(job.communicate(timeout=ctx.stage.timeout_s)[1])
             ctx.expect(job.returncode == -number and re.match(ENDS_ALONE % job.pid, err), f"{job.returncode} {err!r}")
             ctx.expect(guests_of(job.pid), "the node was not cut off")
         ctx.expect(os.WIFSTOPPED(wait_for_state(stopped, os.WUNTRACED) or 0), "SIGSTOP has had no effect")
@@ -81,7 +86,8 @@ def case_signals_act_while_a_node_is_cut_off(ctx):
         ctx.expect(os.WIFCONTINUED(wait_for_state(stopped, os.WCONTINUED) or 0), "SIGCONT has had no effect")
         ctx.expect(os.listdir(ctx.stage.work) == [], "a deputy has dumped core")
         hosts.cut(False)
-        ended = stopped.communicate(b"on\n", timeout=ctx.stage.timeout_s)
+        out, err = stopped.communicate(b"on\n", timeout=ctx.stage.timeout_s)
+        ended = out, without_notices(err)
         ctx.expect((stopped.returncode, *ended) == (0, b"on\n", b""), f"{stopped.returncode} {ended}")
         wait_until(ctx, lambda: not any(map(guests_of, pids)), "the node has not learnt of the signals")
 

@@ -59,14 +59,22 @@ TEST_CASE_FIXTURE(Watched, "an answer that the supervisor has not read yet is no
     CHECK(silences == 0);
 }
 
-TEST_CASE_FIXTURE(Watched, "a node is not probed while nobody would be told of its silence") {
-    for (auto each : {none, latent}) {
-        interest = each;
-        watch.expect_answer();
-        pass(2 * SilenceWatch::kDelivered);
-        CHECK(has_sent_nothing());
-        CHECK(silences == 0);
-    }
+TEST_CASE_FIXTURE(Watched, "a link that is down is not probed") {
+    interest = none;
+    watch.expect_answer();
+    pass(2 * SilenceWatch::kDelivered);
+    CHECK(has_sent_nothing());
+    CHECK(silences == 0);
+}
+
+TEST_CASE_FIXTURE(Watched, "the length of a silence counts from the last answer") {
+    watch.expect_answer();
+    pass(SilenceWatch::kDelivered);
+    answer();
+    CHECK(watch.length().count() == 0);
+    watch.step();
+    pass(SilenceWatch::kUndelivered);
+    CHECK(watch.length() == SilenceWatch::kUndelivered);
 }
 
 TEST_CASE_FIXTURE(Watched, "the answer to an earlier probe is no receipt") {

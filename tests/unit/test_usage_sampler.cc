@@ -14,8 +14,8 @@ BalancedProcess remote(HomePid pid, uint64_t calls = 0, uint32_t moves = 1) {
     return {.pid = pid, .program = "/bin/x", .node = "10.0.0.2:7117", .moves = moves, .calls = calls};
 }
 
-std::string stat_with(int user_ticks, int system_ticks) {
-    return fmt::format("1 (a) b) R 0 0 0 0 0 0 0 0 0 0 {} {} 0 0 20 0 3 0 0 0 256 0", user_ticks, system_ticks);
+std::string stat_with(int user_ticks, int system_ticks, char state = 'R') {
+    return fmt::format("1 (a) b) {} 0 0 0 0 0 0 0 0 0 0 {} {} 0 0 20 0 3 0 0 0 256 0", state, user_ticks, system_ticks);
 }
 
 }  // namespace
@@ -41,6 +41,25 @@ TEST_CASE("a remote process's usage is the change between two answers of its nod
     sampler.update({remote(kFirst, 300, 2)}, 21000, 13);
     sampler.on_remote_stat(kFirst, stat_with(10, 0), 13);
     CHECK_FALSE(sampler.report().processes.at(0).measured);
+}
+
+TEST_CASE("a guest that has not run since it fell asleep is idle without an answer of its node") {
+    UsageSampler sampler;
+    sampler.update({remote(kFirst)}, 0, 10);
+    CHECK_FALSE(sampler.was_asleep(kFirst));
+    sampler.on_remote_stat(kFirst, stat_with(0, 0), 10);
+    CHECK_FALSE(sampler.was_asleep(kFirst));
+    sampler.on_remote_stat(kFirst, stat_with(100, 0, 'S'), 11);
+    REQUIRE(sampler.was_asleep(kFirst));
+    sampler.on_remote_idle(kFirst, 20);
+    auto report = sampler.report().processes.at(0);
+    CHECK(report.measured);
+    CHECK(report.usage.demand == 0);
+    CHECK(report.memory_bytes == 1 << 20);
+
+    // Its rest does not dilute what it does next.
+    sampler.on_remote_stat(kFirst, stat_with(200, 0), 21);
+    CHECK(sampler.report().processes.at(0).usage.cpu == doctest::Approx(1));
 }
 
 TEST_CASE("only memory that one of them may write makes processes a group") {

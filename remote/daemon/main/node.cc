@@ -406,7 +406,7 @@ void Node::join_session(UniqueFd socket, FirstFrame first) {
     // An encrypted link's token is no secret. Its worker checks a rejoin itself, as any worker does a peer link.
     if (s && is_link && !s->member && gate_ && refuses_plain(socket)) return;
     if (s) (void)pass_socket(s->side_door.get(), socket.get(), hello->number, as);
-    else if (is_link) refuse(std::move(socket), "the job has ended here");
+    else if (is_link) refuse(std::move(socket), job_has_ended_on(node_name(options_)));
 }
 
 void Node::make_spare() {

@@ -26,6 +26,7 @@ class FileRecalls;
 class FileServer;
 class FirstCheckpoints;
 class GroupRole;
+class GuestActivity;
 class Handovers;
 class HomeProcfs;
 class IncomingMigration;

@@ -34,6 +34,11 @@ public:
     [[nodiscard]] double credit(HomePid pid) const { return balance(pid).earned - balance(pid).spent; }
     // A shell that waits for its command earns nothing, nor does a tee beside it, but the job needs all three.
     [[nodiscard]] double credit_with_relatives(HomePid pid) const { return credit(richest_relative(pid)); }
+    // Processes with the same one have the same relatives.
+    [[nodiscard]] HomePid head_of_family(HomePid pid) const {
+        const auto found = accounts_.find(pid);
+        return found != accounts_.end() && accounts_.contains(found->second.parent) ? found->second.parent : pid;
+    }
     void charge(HomePid pid, double cost) {
         accounts_[credit(pid) >= cost ? pid : richest_relative(pid)].balance.spent += cost;
     }
@@ -51,11 +56,7 @@ private:
         HomePid parent;
         std::set<HomePid> children;
     };
-    [[nodiscard]] HomePid richest_relative(HomePid pid) const {
-        const auto found = accounts_.find(pid);
-        const bool has_parent = found != accounts_.end() && accounts_.contains(found->second.parent);
-        return richest_from(has_parent ? found->second.parent : pid);
-    }
+    [[nodiscard]] HomePid richest_relative(HomePid pid) const { return richest_from(head_of_family(pid)); }
     [[nodiscard]] HomePid richest_from(HomePid pid) const {
         const auto found = accounts_.find(pid);
         if (found == accounts_.end()) return pid;

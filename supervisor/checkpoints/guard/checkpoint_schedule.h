@@ -112,29 +112,32 @@ public:
     [[nodiscard]] double expected_pause() const { return expected_; }
     [[nodiscard]] bool is_cheap() const { return expected_ < kShortPause; }
     [[nodiscard]] bool has_failed(double now) const { return now < retry_; }
+    [[nodiscard]] bool is_newly_exposed(double now) const {
+        return purpose_ == CheckpointPurpose::exposed && now < latest_;
+    }
+    // Of a periodic checkpoint: when the previous one was taken or declined.
+    [[nodiscard]] double period_began() const { return due_ - kPeriod; }
     // When its stay began.
     [[nodiscard]] double since() const { return since_; }
     [[nodiscard]] bool is_mostly_paused(double now) const { return paused_ > 1 && paused_ > (now - since_) / 2; }
 
+    [[nodiscard]] bool can_afford(CheckpointPurpose purpose, double credit) const {
+        return allowance(purpose, credit) >= (asks_node_ ? std::min(expected_, 0.01) : expected_);
+    }
     // The longest pause to ask the node for. Nothing if no checkpoint is affordable now.
     std::optional<double> take_turn(CheckpointPurpose purpose, double now, double credit) {
-        // A guest that is still protected keeps enough to end an exposure.
-        const double allowance = purpose == CheckpointPurpose::exposed ? credit : credit / 2;
-        if (has_failed(now) || allowance < (asks_node_ ? std::min(expected_, 0.01) : expected_)) return std::nullopt;
+        if (has_failed(now) || !can_afford(purpose, credit)) return std::nullopt;
         asks_node_ = false;
-        return allowance;
-    }
-    // Whether to ask the node for the guest's CPU time. That is urgent only while an exposure is new.
-    bool take_turn_to_ask(double now) {
-        const bool is_urgent = purpose_ == CheckpointPurpose::exposed && now < latest_;
-        if (now - asked_ < (is_urgent ? 0.05 : 0.4)) return false;
-        asked_ = now;
-        return true;
+        return allowance(purpose, credit);
     }
 
 private:
     static constexpr double kShortPause = 0.05;
 
+    // A guest that is still protected keeps enough to end an exposure.
+    static double allowance(CheckpointPurpose purpose, double credit) {
+        return purpose == CheckpointPurpose::exposed ? credit : credit / 2;
+    }
     // A pool's worker is exposed for this time after each task, and a wasted checkpoint costs it little.
     [[nodiscard]] double shortest_quiet() const {
         return has_paused_ ? std::clamp(expected_ / 4, kShortestQuiet, kQuiet) : kQuiet;
@@ -146,7 +149,7 @@ private:
     }
 
     CheckpointPurpose purpose_ = CheckpointPurpose::periodic;
-    double since_, paused_ = 0, asked_ = -kPeriod, exposed_ = -kPeriod, last_reply_ = -kPeriod;
+    double since_, paused_ = 0, exposed_ = -kPeriod, last_reply_ = -kPeriod;
     double taken_, due_, latest_ = 0, quiet_ = kQuiet;
     double expected_ = 0.003, retry_ = 0, backoff_ = 0;
     double last_file_effect_ = -kPeriod, last_changed_input_ = -kPeriod;

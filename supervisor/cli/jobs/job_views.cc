@@ -67,6 +67,25 @@ std::string status_of(const JobRecord& job) {
 
 std::string count_of_processes(uint64_t count) { return counted(count, "process", "es"); }
 
+// Of a job that has not ended.
+std::string state_remark(const JobRecord& job, const JobActivity& now) {
+    if (job.state == kRunning) return {};
+    std::vector<std::string> nodes;
+    for (const auto& [node, ms] : now.silent_ms)
+        nodes.push_back(fmt::format("node {} for {}", node, as_duration(static_cast<double>(ms) / 1000)));
+    return fmt::format("({}{}{}) ", job.state, nodes.empty() ? "" : ": ", fmt::join(nodes, ", "));
+}
+
+std::string state_in_full(const JobRecord& job, const std::optional<JobActivity>& now) {
+    const auto elapsed = as_duration(static_cast<double>(job.elapsed_ms) / 1000);
+    if (!now || job.state != kNotAnswering) return fmt::format("{} {} {}", job.state, now ? "for" : "after", elapsed);
+    uint64_t longest_ms = 0;
+    for (const auto& [node, ms] : now->silent_ms) longest_ms = std::max(longest_ms, ms);
+    // Nobody knows since when a supervisor has been silent.
+    const auto silence = now->silent_ms.empty() ? "" : fmt::format(" for {} s", longest_ms / 1000);
+    return fmt::format("{}{}; it began {} ago", job.state, silence, elapsed);
+}
+
 }  // namespace
 
 std::string table_of_running(const std::vector<ShownJob>& jobs, bool with_user, size_t width) {
@@ -77,7 +96,7 @@ std::string table_of_running(const std::vector<ShownJob>& jobs, bool with_user, 
         rows.push_back({job.identity.id, user, or_dash(job.identity.name), as_clock(job.elapsed_ms),
                         std::to_string(now->running), std::to_string(now->waiting), std::to_string(now->places.size()),
                         fmt::format("{:.1f}", now->cpus), now->exposed ? as_clock(now->exposed_cpu_ms) : "-",
-                        (job.state == kRunning ? "" : fmt::format("({}) ", job.state)) + job.identity.command});
+                        state_remark(job, *now) + job.identity.command});
     }
     return as_columns(std::move(rows), "<<<>>>>>>", width);
 }
@@ -111,11 +130,12 @@ std::string job_in_full(const ShownJob& shown) {
     add("Started",
         fmt::format("{} by {} on {}, as process {}", as_local_time(static_cast<time_t>(identity.started_ms / 1000)),
                     user, job.home, identity.pid.value));
-    add("State", fmt::format("{} {} {}{}", job.state, now ? "for" : "after",
-                             as_duration(static_cast<double>(job.elapsed_ms) / 1000),
-                             job.wait_status ? fmt::format(" ({})", end_of_command(*job.wait_status)) : ""));
+    add("State",
+        state_in_full(job, now) + (job.wait_status ? fmt::format(" ({})", end_of_command(*job.wait_status)) : ""));
     if (!job.save_file.empty()) add("Save file", job.save_file);
     if (now) {
+        for (const auto& [node, ms] : now->silent_ms)
+            add("Waits for", fmt::format("{}; `omxsup give-up {}` ends the wait", describe({node, ms}), node));
         add("Now", fmt::format("{} running, {} waiting, {:.1f} CPUs in use on {}", count_of_processes(now->running),
                                now->waiting, now->cpus, fmt::join(now->places, ", ")));
         add("Exposed", now->exposed ? fmt::format("{} with {} of CPU time", count_of_processes(now->exposed),
@@ -135,6 +155,7 @@ Json json_of(const ShownJob& shown) {
     int status = job.wait_status.value_or(0);
     auto as_text = [](const std::string& text) { return Json(text); };
     auto machine = [](auto& each) { return Json::object({{"name", each.name}, {"cpu_ms", each.cpu_ms}}); };
+    auto silent_node = [](auto& each) { return Json::object({{"name", each.first}, {"silent_ms", each.second}}); };
     return Json::object({{"id", job.identity.id},
                          {"name", job.identity.name},
                          {"command", job.identity.command},
@@ -150,6 +171,7 @@ Json json_of(const ShownJob& shown) {
                          {"running", now.running},
                          {"waiting", now.waiting},
                          {"places", Json::array(now.places, as_text)},
+                         {"silent_nodes", Json::array(now.silent_ms, silent_node)},
                          {"cpus", Json::rounded(now.cpus, 2)},
                          {"exposed", now.exposed},
                          {"exposed_cpu_ms", now.exposed_cpu_ms},

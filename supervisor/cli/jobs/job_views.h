@@ -1,5 +1,7 @@
 // How `omxsup jobs` shows jobs. It does no I/O.
 #pragma once
+#include <map>
+
 #include "protocol/base/json.h"
 #include "supervisor/job/history/job_record.h"
 
@@ -11,6 +13,7 @@ struct JobActivity {
     std::vector<std::string> places;
     double cpus = 0;
     uint64_t exposed = 0, exposed_cpu_ms = 0;  // Of the guests that would be lost with their nodes.
+    std::map<std::string, uint64_t> silent_ms;  // By node, for those that do not answer.
 };
 
 struct ShownJob {

@@ -38,7 +38,11 @@ JobActivity activity_of(const RunningJob& job, const PsRows& earlier) {
     for (const auto& [pid, row] : job.processes) {
         const auto& place = row.placed.place;
         (waiting.contains(pid) ? now.waiting : now.running)++;
-        if (row.state != kNotAnswering) places.insert(printable(place));
+        if (row.state != kNotAnswering || row.silence) places.insert(printable(place));
+        if (row.silence) {
+            auto& longest_ms = now.silent_ms[printable(row.silence->node)];
+            longest_ms = std::max(longest_ms, row.silence->silent_ms);
+        }
         now.cpus += cpus_in_use(row, earlier);
         bool is_exposed = row.protection
                               ? row.protection->state == State::exposed || row.protection->state == State::off
@@ -78,7 +82,8 @@ ShownJob shown_now(const RunningJob& job, const PsRows& earlier) {
     shown.activity = activity_of(job, earlier);
     auto state = job.processes.begin()->second.state;
     bool is_common = std::ranges::all_of(job.processes, [&](auto& each) { return each.second.state == state; });
-    shown.record.state = !job.is_answering() ? kNotAnswering : is_common ? state : kRunning;
+    bool is_silent = !job.is_answering() || !shown.activity->silent_ms.empty();
+    shown.record.state = is_silent ? kNotAnswering : is_common ? state : kRunning;
     return shown;
 }
 

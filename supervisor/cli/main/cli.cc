@@ -340,6 +340,14 @@ void add_cancel(CLI::App* cancel, Parsed& p) {
     add_time_option(*cancel, "--kill-after", o.kill_after_s, "Send SIGKILL so long after SIGTERM (10s); 0: at once");
 }
 
+void add_give_up(CLI::App* give_up, Parsed& p) {
+    auto& o = p.add<GiveUpOptions>();
+    give_up->footer("All your jobs on this machine treat the node as dead. Protected processes continue from their\n"
+                    "checkpoints, and exposed ones are lost; `omxsup ps --long` shows which are which.");
+    give_up->add_option("NODE", o.node, "Its name, as `omxsup ps` shows it, or its address")->required();
+    give_up->add_flag("--force", o.is_forced, "Give it up even if it still answers");
+}
+
 void add_nodes(CLI::App* nodes, Parsed& p) {
     auto& o = p.add<NodesOptions>();
     auto json = nodes->add_flag("--json", o.json, "Print JSON");
@@ -655,6 +663,7 @@ constexpr Subcommand kCommands[] = {
     {"lock", kSteer, "Keep a process, and those that it starts, from moving by themselves", add_lock},
     {"unlock", kSteer, "Let a locked process move again", add_lock},
     {"checkpoint", kSteer, "Take a checkpoint of a process now, from which it can survive its node", add_checkpoint},
+    {"give-up", kSteer, "Stop waiting for a node that does not answer", add_give_up},
     {"detach", kSteer, "Bring a process of a job home and let go of it", add_detach},
     {"cluster", kCluster, "Make a cluster with keys, and add, stop or remove its machines", add_cluster, finish_cluster},
     {"node", kCluster, "Take in programs from other machines, and balance this one's jobs", add_node, finish_node},
@@ -749,6 +758,7 @@ std::vector<std::string> words_that_may_follow(std::span<char*> typed) {
             if (!option->get_group().empty()) words.push_back("--" + name);
     if (runs) words.emplace_back(":command");
     else if (at->get_name() == "save" && !operands) words.emplace_back(":running-job");
+    else if (at->get_name() == "give-up" && !operands) words.emplace_back(":used-node");
     else if (at->get_option_no_throw("FILE")) words.emplace_back(":file");
     else if (at->get_option_no_throw("JOB")) words.emplace_back(at->get_name() == "cancel" ? ":running-job" : ":job");
     else if (at->get_option_no_throw("MEMBER")) words.emplace_back(":member");

@@ -20,7 +20,8 @@ struct SyscallsOptions {
 using Invocation =
     std::variant<RunOptions, NodeOptions, DoctorOptions, SyscallsOptions, PsOptions, MoveOptions, AttachOptions,
                  NodesOptions, WhyOptions, ClusterOptions, PolicyOptions, TopOptions, CtlOptions, LockOptions, EventsOptions,
-                 MountOptions, CheckpointOptions, JobsOptions, CancelOptions,  SaveOptions, RestoreOptions>;
+                 MountOptions, CheckpointOptions, JobsOptions, CancelOptions,  SaveOptions, RestoreOptions,
+                 GiveUpOptions>;
 
 struct CommandLine {
     Invocation invocation;
@@ -34,7 +35,7 @@ std::expected<CommandLine, Finished> parse_command_line(int argc, char** argv);
 
 // For shells: `omxsup --complete WORD...` prints what may follow those words.
 constexpr std::string_view kCompleteArgument = "--complete";
-// Subcommands and options, and at most one of :command, :pid, :place, :member, :job, :running-job and :file.
+// Subcommands and options, and at most one of :command, :pid, :place, :member, :used-node, :job, :running-job and :file.
 std::vector<std::string> words_that_may_follow(std::span<char*> typed);
 
 }  // namespace omx

@@ -24,6 +24,14 @@ std::set<std::string> words_for_jobs(bool with_ended) {
     return words;
 }
 
+std::set<std::string> nodes_with_guests() {
+    std::set<std::string> nodes;
+    for (const auto& job : running_jobs(JobRequest::identify))
+        for (const auto& [pid, row] : job.processes) nodes.insert(row.placed.place);
+    nodes.erase("home");
+    return nodes;
+}
+
 // Unlike the nodes that gossip tells of, they include those that are stopped.
 std::set<std::string> names_of_members() {
     auto store = KeyStore::of_administrator();
@@ -49,6 +57,9 @@ int complete_main(const std::vector<std::string>& words) {
         } else if (word == ":job" || word == ":running-job") {
             for (const auto& job : words_for_jobs(word == ":job"))
                 if (std::ranges::all_of(job, is_harmless)) fmt::print("{}\n", job);
+        } else if (word == ":used-node") {
+            for (const auto& node : nodes_with_guests())
+                if (std::ranges::all_of(node, is_harmless)) fmt::print("{}\n", node);
         } else if (word == ":member") {
             for (const auto& name : names_of_members()) fmt::print("{}\n", name);
         } else {

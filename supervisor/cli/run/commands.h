@@ -78,6 +78,12 @@ struct CancelOptions {
 };
 Status run_command(const CancelOptions&);
 
+struct GiveUpOptions {
+    std::string node;
+    bool is_forced = false;
+};
+Status run_command(const GiveUpOptions&);
+
 struct SaveOptions {
     std::string job, file;
     bool ends_job = false, includes_secrets = false;

@@ -3,6 +3,7 @@
 #include <fcntl.h>
 
 #include <algorithm>
+#include <thread>
 
 #include "loader/os/memory_left.h"
 #include "loader/os/task_status.h"
@@ -126,7 +127,7 @@ JobCut::Survey JobCut::survey() {
     for (const auto& job : running_jobs(JobRequest::identify)) {
         // One that was too slow to answer has told neither its job nor its untraced processes.
         auto slow = std::ranges::find_if(job.supervisors, [&](const JobListing& each) {
-            return each.silent && (job.identity.id == job_.id || links_.contains(each.supervisor));
+            return (each.silent || each.silence) && (job.identity.id == job_.id || links_.contains(each.supervisor));
         });
         if (slow != job.supervisors.end())
             found.silent = slow->supervisor;
@@ -206,6 +207,8 @@ Status JobCut::freeze() {
         if (monotonic_seconds() > deadline)
             return loose ? refusal_about(loose->pid.value, "it does not stop") : fail(why_silent(silent));
         OMX_TRY(meter_.add(0));
+        // A supervisor that knows its node to be silent answers at once.
+        if (silent) std::this_thread::sleep_for(std::chrono::milliseconds(100));
         if (silent && !has_room) continue;
         if (!std::exchange(has_room, true)) OMX_TRY(check_room_at_home(tree_.front().pid, away));
         OMX_TRY(ask_all(JobRequest::gather));

@@ -15,6 +15,18 @@
 namespace omx {
 namespace {
 
+PsRow row_for(const PlacedFrame& placed, const JobListing& job) {
+    PsRow row{.placed = placed,
+              .protection = job.protection_of(placed.pid),
+              .supervisor = job.supervisor,
+              .listed_at = job.answered_at,
+              .silence = job.silence_of(placed.pid)};
+    if (!row.silence) return row;
+    row.state = kNotAnswering;
+    row.placed.why = fmt::format("{}: its {}", kNotAnswering, describe(*row.silence));
+    return row;
+}
+
 // The kernel still knows which processes a silent supervisor traces, and which untraced ones it claims.
 void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
     std::map<pid_t, uid_t> silent;
@@ -138,11 +150,7 @@ Survey survey_jobs(Listing listing, JobRequest request) {
         if (listing == Listing::once || round > 0 || to_ask.size() > 1)
             std::ranges::copy(supervised_processes(), std::back_inserter(expected));
         for (auto& job : list_jobs(to_ask, deadline, request)) {
-            for (const auto& placed : job.processes)
-                rows.try_emplace(placed.pid, PsRow{.placed = placed,
-                                                   .protection = job.protection_of(placed.pid),
-                                                   .supervisor = job.supervisor,
-                                                   .listed_at = job.answered_at});
+            for (const auto& placed : job.processes) rows.try_emplace(placed.pid, row_for(placed, job));
             jobs.push_back(std::move(job));
         }
         to_ask = successors(rows, jobs, expected, deadline);
@@ -193,6 +201,7 @@ Json json_of(const PsRows& rows) {
                                   {"user", row.user},
                                   {"uid", row.uid},
                                   {"state", row.state},
+                                  {"silent_ms", row.silence ? Json(row.silence->silent_ms) : Json()},
                                   {"locked", p.locked}});
         return with_protection(json, p, row.protection)
             .add({{"command", row.command}, {"job", row.job}, {"job_name", row.job_name}});

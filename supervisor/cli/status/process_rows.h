@@ -23,6 +23,7 @@ struct PsRow {
     double listed_at = 0;
     std::string job, job_name;
     std::string command;  // See add_command_lines.
+    std::optional<NodeSilence> silence;
 };
 using PsRows = std::map<HomePid, PsRow>;
 

@@ -7,6 +7,7 @@
 #include "supervisor/cli/run/commands.h"
 #include "supervisor/cli/status/protection_text.h"
 #include "supervisor/links/control/asking.h"
+#include "supervisor/links/control/control_client.h"
 
 namespace omx {
 namespace {
@@ -53,6 +54,7 @@ Json move_json(const MoveRow& row) {
 void print_json(const Answer& answer) {
     const auto& why = answer.why;
     auto last = move_json(why.last).add({{"age_ms", Json::rounded(why.last_age_s * 1000)}, {"error", why.last_error}});
+    const auto& silence = answer.standing.silence;
     auto flow_json = [](const auto& flow) {
         return Json::object({{"node", flow.node}, {"bytes_s", Json::rounded(flow.bytes_per_s)}});
     };
@@ -61,6 +63,7 @@ void print_json(const Answer& answer) {
                               {"place", why.place},
                               {"balanced", answer.balanced},
                               {"why", why.reason},
+                              {"silent_ms", silence ? Json(silence->silent_ms) : Json()},
                               {"moves_with", Json::array(why.group, std::identity())},
                               {"runnable", Json::rounded(why.usage.demand, 2)},
                               {"cpu", Json::rounded(why.usage.cpu, 2)},
@@ -80,6 +83,8 @@ void print_text(const Answer& answer) {
     const auto& why = answer.why;
     fmt::print("{} ({}) is {} {}: {}.\n", answer.pid, printable(answer.program), why.place == "home" ? "at" : "on",
                why.place, printable(why.reason));
+    if (const auto& silence = answer.standing.silence)
+        fmt::print("Its {}. `omxsup give-up {}` stops waiting for it.\n", describe(*silence), printable(silence->node));
     fmt::print("{}", protection_in_full(answer.standing.placed, answer.standing.protection));
     if (!why.known) return;
     if (!why.group.empty())

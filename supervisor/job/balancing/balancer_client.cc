@@ -4,6 +4,7 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/clocks.h"
+#include "supervisor/links/node/guest_activity.h"
 
 namespace omx {
 namespace {
@@ -12,8 +13,8 @@ constexpr std::chrono::milliseconds kFirstTick{100}, kTick{400};
 
 }  // namespace
 
-BalancerClient::BalancerClient(Loop& loop, std::string daemon, Hooks hooks)
-    : loop_(loop), daemon_(std::move(daemon)), hooks_(std::move(hooks)) {
+BalancerClient::BalancerClient(Loop& loop, std::string daemon, GuestActivity& activity, Hooks hooks)
+    : loop_(loop), daemon_(std::move(daemon)), activity_(activity), hooks_(std::move(hooks)) {
     next_tick_.ring_in(kFirstTick);
     channel_.connect(daemon_);
 }
@@ -27,13 +28,32 @@ void BalancerClient::tick() {
     auto remote = sampler_.remote_processes();
     // A node that has not answered gets no more questions, and does not hold up the report.
     std::erase_if(questions_, [&](auto& each) { return !std::ranges::binary_search(remote, each.second.first); });
-    if (questions_.empty() && !remote.empty()) {
-        asked_ = monotonic_seconds();
-        if (regroups && remote.size() > 1) ask_node(ProcFile::maps);
-        ask_node(ProcFile::stat);
-        if (!questions_.empty()) return;
+    std::erase_if(answered_, [&](auto& each) { return !std::ranges::binary_search(remote, each.first.first); });
+    if (questions_.empty() && !awaits_activity_ && !remote.empty()) {
+        awaits_activity_ = activity_.refresh([this, regroups] { ask_about_active_guests(regroups); });
+        if (awaits_activity_) return;
     }
     send_report();
+}
+
+void BalancerClient::ask_about_active_guests(bool regroups) {
+    awaits_activity_ = false;
+    const auto remote = sampler_.remote_processes();
+    round_began_ = monotonic_seconds();
+    for (auto pid : remote) {
+        if (regroups && remote.size() > 1 && may_have_changed(pid, ProcFile::maps)) ask_node(pid, ProcFile::maps);
+        if (may_have_changed(pid, ProcFile::stat) || !sampler_.was_asleep(pid))
+            ask_node(pid, ProcFile::stat);
+        else
+            sampler_.on_remote_idle(pid, round_began_);
+    }
+    if (questions_.empty()) return send_report();
+    asked_ = round_began_;
+}
+
+bool BalancerClient::may_have_changed(HomePid pid, ProcFile file) const {
+    const auto last = answered_.find({pid, file});
+    return last == answered_.end() || activity_.has_run_since(pid, last->second);
 }
 
 void BalancerClient::send_report() {
@@ -60,9 +80,8 @@ void BalancerClient::add_pipes(const Report& report, ReportDetails& details) {
     }
 }
 
-void BalancerClient::ask_node(ProcFile file) {
-    for (auto pid : sampler_.remote_processes())
-        if (auto question = hooks_.ask_node(pid, file)) questions_[question] = {pid, file};
+void BalancerClient::ask_node(HomePid pid, ProcFile file) {
+    if (auto question = hooks_.ask_node(pid, file)) questions_[question] = {pid, file};
 }
 
 bool BalancerClient::on_answer(uint64_t question, std::string_view text, uint32_t traps) {
@@ -70,6 +89,7 @@ bool BalancerClient::on_answer(uint64_t question, std::string_view text, uint32_
     if (!asked) return false;
     if (auto since = std::exchange(asked_, std::nullopt)) hooks_.on_echo(monotonic_seconds() - *since);
     auto [pid, file] = asked.mapped();
+    answered_[{pid, file}] = round_began_;
     if (file == ProcFile::maps)
         sampler_.on_remote_maps(pid, text);
     else

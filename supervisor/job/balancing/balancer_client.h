@@ -3,6 +3,7 @@
 #include "loader/dump/proc_view.h"
 #include "protocol/cluster/daemon_client.h"
 #include "protocol/event/alarm.h"
+#include "supervisor/base/options/components.h"
 #include "supervisor/job/balancing/usage_sampler.h"
 
 namespace omx {
@@ -18,7 +19,7 @@ public:
         std::function<void(const Report&, const ReportDetails&)> on_sampled;
         std::function<void(const Proposal&)> on_proposal;
     };
-    BalancerClient(Loop&, std::string daemon, Hooks);
+    BalancerClient(Loop&, std::string daemon, GuestActivity&, Hooks);
 
     // Without a daemon the message is dropped.
     void tell(const DaemonMessage& message) { channel_.send(message); }
@@ -33,11 +34,15 @@ private:
     void tick();
     void send_report();
     void add_pipes(const Report&, ReportDetails&);
-    void ask_node(ProcFile);
+    void ask_about_active_guests(bool regroups);
+    // Whether the guest's file may differ from the last answer.
+    [[nodiscard]] bool may_have_changed(HomePid, ProcFile) const;
+    void ask_node(HomePid, ProcFile);
     void on_message(const DaemonMessage&);
 
     Loop& loop_;
     std::string daemon_;
+    GuestActivity& activity_;
     Hooks hooks_;
     UsageSampler sampler_;
     std::map<std::pair<int32_t, std::string>, StagePipes> pipes_;  // By pid and program.
@@ -46,6 +51,9 @@ private:
     uint64_t told_bytes_ = 0;
     float told_cpu_s_ = 0;
     std::map<uint64_t, std::pair<HomePid, ProcFile>> questions_;
+    std::map<std::pair<HomePid, ProcFile>, double> answered_;  // When the query of the last answer was sent.
+    double round_began_ = 0;
+    bool awaits_activity_ = false;
     Alarm next_tick_{loop_, [this] { tick(); }};
 };
 

@@ -35,7 +35,7 @@ void JobBalancing::start_balancing(const std::string& daemon) {
         return question;
     };
     balancer_ = std::make_unique<BalancerClient>(
-        loop_, daemon,
+        loop_, daemon, activity_,
         BalancerClient::Hooks{[this] { return balanced_processes(); }, [this] { return call_bytes(); }, ask_node,
                               std::bind_front(&LinkTimes::note_echo, &stats_.link_times),
                               std::bind_front(&Dispatcher::on_sampled, &dispatcher_),
@@ -50,13 +50,14 @@ void JobBalancing::start_balancing(const std::string& daemon) {
 
 std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
     std::vector<BalancedProcess> all;
+    const auto node = node_as_numbers();
     for (const auto& [pid, p] : table_.processes()) {
         if (!p->balanced || p->state.is_exiting() || p->state.is_to_detach() || detacher_.is_asked_to_end()) continue;
         bool in_transit = p->is_moving() || p->state.activity() == Activity::starting || orders_.target_of(pid) ||
                           dispatcher_.holds(pid);
         const auto* task = tasks_.find(pid);
         bool is_in_call = std::ranges::any_of(p->threads, [](auto& each) { return each.second->call.is_posted(); });
-        all.push_back({pid, p->program, p->state.is_remote() ? node_as_numbers() : "", p->why.text, in_transit,
+        all.push_back({pid, p->program, p->state.is_remote() ? node : "", p->why.text, in_transit,
                        p->moves, p->calls, evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu,
                        p->cpu_needs.suspects(), policy_.for_balancer(*p), p->steering.stays_with_sharers(),
                        tasks_.queued_as(pid), stats_.link_times.seconds_of(pid), is_in_call, p->stopped,

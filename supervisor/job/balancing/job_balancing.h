@@ -19,6 +19,7 @@ struct JobBalancingDeps {
     ProcessTable& table_;
     JobPolicy& policy_;
     NodeSession& session_;
+    GuestActivity& activity_;
     Detacher& detacher_;
     OutgoingMigration& outgoing_;
     Evictions& evictions_;

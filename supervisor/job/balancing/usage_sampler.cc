@@ -10,6 +10,7 @@
 #include "loader/pages/family.h"
 #include "loader/tracing/asleep.h"
 #include "protocol/base/clocks.h"
+#include "protocol/base/present.h"
 #include "protocol/base/time_units.h"
 #include "supervisor/checkpoints/pages/locked_pages.h"
 #include "supervisor/checkpoints/pages/secrecy.h"
@@ -144,26 +145,47 @@ ProcessUsage UsageSampler::usage_at_home(const Counters& from, const Counters& t
 void UsageSampler::on_remote_stat(HomePid pid, std::string_view text, double now, uint32_t traps) {
     auto found = entries_.find(pid);
     if (found == entries_.end() || found->second.process.node.empty() || text.empty()) return;
-    auto& [process, last, report, detail, shared, is_grouped, kinship, secrets] = found->second;
+    auto& report = found->second.report;
     TaskStat stat{std::string(text)};
-    Counters counters{.time = now,
-                      .user_s = ticks_in_seconds(stat[TaskStat::user]),
-                      .system_s = ticks_in_seconds(stat[TaskStat::system]),
-                      .calls = static_cast<double>(process.calls),
-                      .link_s = process.link_s,
-                      .traps = traps,
-                      .descendants = process.descendants};
     report.threads = static_cast<uint32_t>(std::max<uint64_t>(1, stat[kThreadsField]));
     report.memory_bytes = static_cast<float>(stat[TaskStat::resident]) * static_cast<float>(sysconf(_SC_PAGESIZE));
-    if (last && now - last->time < kMinIntervalS) return;
+    sample_remote(found->second, {.time = now,
+                                  .user_s = ticks_in_seconds(stat[TaskStat::user]),
+                                  .system_s = ticks_in_seconds(stat[TaskStat::system]),
+                                  .traps = traps,
+                                  .is_asleep = !is_runnable(text)});
+}
+
+bool UsageSampler::was_asleep(HomePid pid) const {
+    const auto& last = entries_.at(pid).last;
+    return last && last->is_asleep;
+}
+
+void UsageSampler::on_remote_idle(HomePid pid, double now) {
+    auto& entry = entries_.at(pid);
+    auto counters = present(entry.last);
+    counters.time = now;
+    sample_remote(entry, counters);
+}
+
+void UsageSampler::sample_remote(Entry& entry, Counters counters) const {
+    auto& [process, last, report, detail, shared, is_grouped, kinship, secrets] = entry;
+    const double now = counters.time;
+    counters.calls = static_cast<double>(process.calls);
+    counters.link_s = process.link_s;
+    counters.descendants = process.descendants;
+    if (last && now - last->time < kMinIntervalS) {
+        last->is_asleep = false;  // The next sample must not take these counters for the present ones.
+        return;
+    }
     report.measured = last && !process.in_transit;
     if (last) {
         auto rate = [&](double amount) { return static_cast<float>(amount / (now - last->time)); };
         float user = rate(counters.user_s - last->user_s), cpu = user + rate(counters.system_s - last->system_s);
         float calls = rate(counters.calls - last->calls);
-        report.usage = {std::max(cpu, is_runnable(text) ? 1.0F : 0.0F), cpu, user, calls, calls * bytes_per_call_};
+        report.usage = {std::max(cpu, counters.is_asleep ? 0.0F : 1.0F), cpu, user, calls, calls * bytes_per_call_};
         detail = {.link_share = rate(counters.link_s - last->link_s),
-                  .traps = rate(std::max(0, static_cast<int32_t>(traps - last->traps))),
+                  .traps = rate(std::max(0, static_cast<int32_t>(counters.traps - last->traps))),
                   .childrens_cpu = rate(process.descendants.cpu_s - last->descendants.cpu_s),
                   .childrens_calls = rate(process.descendants.calls - last->descendants.calls),
                   .awaits_clock = cpu == 0 && calls == 0 && !process.is_in_call};

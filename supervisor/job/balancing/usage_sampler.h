@@ -16,6 +16,10 @@ public:
     // The node's /proc/PID/stat and /proc/PID/maps of a remote process.
     void on_remote_stat(HomePid, std::string_view, double now, uint32_t traps = 0);
     void on_remote_maps(HomePid, std::string_view);
+    // Whether its last sample has found it waiting. One that is runnable may get no CPU on a crowded node.
+    [[nodiscard]] bool was_asleep(HomePid) const;
+    // A guest that was asleep has not run since.
+    void on_remote_idle(HomePid, double now);
     // Whether it is time to look again at which processes share memory.
     bool take_regrouping_turn(double now);
 
@@ -30,6 +34,7 @@ private:
         double user_s = 0, system_s = 0, running_s = 0, runnable_s = 0;
         double faults = 0, calls = 0, bytes = 0, sleeps = 0, link_s = 0;
         uint32_t traps = 0;
+        bool is_asleep = false;  // Of a guest.
         ProgramRun descendants;
         IoCounters io;
     };
@@ -56,6 +61,8 @@ private:
     static void sample_kinship(Entry&, double now);
     static void sample_secrets(Entry&, uint64_t locked_kib, double now);
     static void sample_at_home(Entry&, double now);
+    // `counters` has the node's figures.
+    void sample_remote(Entry&, Counters counters) const;
     static bool awaits_clock(const Entry&, Counters& last);
     static ProcessUsage usage_at_home(const Counters& from, const Counters& to);
     [[nodiscard]] std::map<HomePid, HomePid> groups(bool remote) const;

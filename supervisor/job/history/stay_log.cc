@@ -13,6 +13,7 @@
 #include "supervisor/job/summary/timeline.h"
 #include "supervisor/links/control/job_status.h"
 #include "supervisor/links/group/supervisor_group.h"
+#include "supervisor/links/node/guest_activity.h"
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
@@ -183,9 +184,18 @@ void StayLog::ask_balancer() {
 
 // A node tells a guest's CPU time at the end of its stay, but not if it dies.
 void StayLog::ask_node() {
+    if (std::ranges::all_of(open_, [](const auto& each) { return each.second.node.empty(); })) return;
+    next_sample_.ring_in(node_pause(setup_));
+    if (awaits_activity_) return;
+    awaits_activity_ = activity_.refresh([this, now = monotonic_seconds()] {
+        awaits_activity_ = false;
+        ask_about_active_guests(std::exchange(sampled_at_, now));
+    });
+}
+
+void StayLog::ask_about_active_guests(double since) {
     for (const auto& [pid, stay] : open_) {
-        if (stay.node.empty()) continue;
-        if (!next_sample_.is_set()) next_sample_.ring_in(node_pause(setup_));
+        if (stay.node.empty() || !activity_.has_run_since(pid, since)) continue;
         ask_for_peak(pid);
         queries_.ask_cpu_time(pid, [this, guest = pid, began = stay.began](double seconds) {
             if (auto open = open_.find(guest); open != open_.end() && open->second.began == began)

@@ -19,6 +19,7 @@ struct StayLogDeps {
     ProcessTable& table_;
     JobReport& report_;
     JobPolicy& policy_;
+    GuestActivity& activity_;
     ProcQueries& queries_;
 };
 
@@ -53,6 +54,7 @@ private:
     std::pair<std::string, Bottleneck> reason_for(Process&, const Stay&);
     void ask_balancer();
     void ask_node();
+    void ask_about_active_guests(double since);
     void ask_for_peak(HomePid);
 
     std::unordered_map<HomePid, Stay> open_;         // Until a stay ends, it has the counts from before it.
@@ -62,6 +64,8 @@ private:
     bool is_written_ = false;
     std::optional<DaemonChannel> daemon_;
     size_t unanswered_ = 0;
+    double sampled_at_ = 0;
+    bool awaits_activity_ = false;
     Alarm next_question_{loop_, [this] { ask_balancer(); }};
     Alarm next_sample_{loop_, [this] { ask_node(); }};
 };

@@ -19,6 +19,7 @@
 #include "supervisor/job/balancing/job_balancing.h"
 #include "supervisor/links/control/handover_lock.h"
 #include "supervisor/links/control/job_inheritance.h"
+#include "supervisor/links/control/job_status.h"
 #include "supervisor/links/control/migration_requests.h"
 #include "supervisor/files/procfs/home_procfs.h"
 #include "supervisor/links/group/supervisor_group.h"
@@ -320,20 +321,52 @@ void ControlServer::tell_all(uint64_t client, bool with_protection) {
     for (auto& [pid, p] : table_.processes())
         if (with_protection) control_.send(client, FrameType::checkpoint, checkpoint::StatusFrame{protections_.status_of(*p)});
     for (auto& said : residents_.all()) tell_one(client, std::move(said), std::nullopt);
+    std::vector<PlacedFrame> unanswered;
     for (auto& [pid, p] : table_.processes()) {
         if (!is_leader(pid)) continue;
         auto said = placed(*p);
+        if (p->state.is_remote() && session_.silence().is_silent()) {
+            unanswered.push_back(std::move(said));
+            continue;
+        }
         if (!p->state.is_remote() || !session_.is_up() || session_.is_broken()) {
             tell_one(client, std::move(said), std::nullopt);
             continue;
         }
         auto question = session_.new_query_id();               // of no thread
-        listed_.emplace(question, Listed{client, std::move(said)});
+        listed_.emplace(question, Listed{client, std::move(said), steady_clock::now()});
+        if (!listing_deadline_.is_set()) listing_deadline_.ring_in(kNodePatience);
         link_.send(FrameType::proc_ask, question, ProcAsk{.pid = pid, .task = HomeTid(pid.value),
                                                           .file = static_cast<uint8_t>(ProcFile::stat), .data = {}});
     }
     if (std::ranges::none_of(listed_, [&](auto& l) { return l.second.client == client; }))
-        control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done});
+        tell_unanswered(client, std::move(unanswered), {});
+}
+
+// It ends the listing.
+void ControlServer::tell_unanswered(uint64_t client, std::vector<PlacedFrame> guests, milliseconds waited) {
+    auto silence = std::max(session_.silence().length(), waited);
+    if (!guests.empty())
+        control_.send(client, FrameType::silence, NodeSilence{setup_.node_name, static_cast<uint64_t>(silence.count())});
+    for (auto& said : guests) tell_one(client, std::move(said), std::nullopt);
+    control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done});
+}
+
+// The oldest query comes first.
+void ControlServer::end_overdue_listings() {
+    while (!listed_.empty()) {
+        auto client = listed_.begin()->second.client;
+        auto waited = duration_cast<milliseconds>(steady_clock::now() - listed_.begin()->second.asked);
+        if (waited < kNodePatience) return void(listing_deadline_.ring_in(kNodePatience - waited));
+        // This supervisor has been the slow one.
+        if (session_.is_up() && session_.silence().has_unread_answer()) return void(listing_deadline_.ring_in(SilenceWatch::kStep));
+        std::vector<PlacedFrame> guests;
+        auto is_its = [client](const auto& each) { return each.second.client == client; };
+        for (const auto& each : listed_)
+            if (is_its(each)) guests.push_back(each.second.placed);
+        std::erase_if(listed_, is_its);
+        tell_unanswered(client, std::move(guests), waited);
+    }
 }
 
 bool ControlServer::completes_listing(uint64_t query, std::string_view text) {

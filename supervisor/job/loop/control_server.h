@@ -4,6 +4,7 @@
 #include <map>
 #include <optional>
 
+#include "protocol/event/alarm.h"
 #include "supervisor/links/control/control.h"
 #include "supervisor/process/records/deputies.h"
 
@@ -12,10 +13,12 @@ namespace omx {
 struct Listed {
     uint64_t client;
     PlacedFrame placed;
+    std::chrono::steady_clock::time_point asked;
 };
 
 struct ControlServerDeps {
     const JobSetup& setup_;
+    Loop& loop_;
     Link& link_;
     Control& control_;
     SupervisorGroup& group_;
@@ -61,12 +64,15 @@ private:
     void order_checkpoint(uint64_t client, Process*);
     void tell_all(uint64_t client, bool with_protection);
     void tell_one(uint64_t client, PlacedFrame, std::optional<std::string_view> use_there);
+    void tell_unanswered(uint64_t client, std::vector<PlacedFrame>, std::chrono::milliseconds waited);
+    void end_overdue_listings();
     void answer_at_once(uint64_t client, const AskFrame&);
     [[nodiscard]] bool would_leave(const Process&) const;
     MovedFrame how_far(const Asker&);
 
     std::map<uint64_t, Listed> listed_;       // By the id of the query for its usage on the node.
     std::map<uint64_t, AskFrame> postponed_;  // By client.
+    Alarm listing_deadline_{loop_, [this] { end_overdue_listings(); }};
 };
 
 }  // namespace omx

@@ -20,6 +20,7 @@ namespace omx {
 
 Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std::move(setup)), loop_(loop), link_(link),
       control_(loop, [this](uint64_t client, const AskFrame& ask) {
+                   if (give_ups_.answers(client, ask)) return;
                    if (!freezer_.answers(client, ask) && !account_.answers(client, ask)) control_server_.on_ask(client, ask);
                },
                std::bind_front(&ControlServer::on_library, &control_server_)),
@@ -202,6 +203,8 @@ void Job::route(const Frame& f) {
             return dispatch(f, pieces_, &PieceSender::on_file_get);
         case FrameType::proc_told:
             return dispatch(f, *this, &Job::route_proc_told);
+        case FrameType::activity:
+            return dispatch(f, activity_, &GuestActivity::on_answer);
         case FrameType::clock_ask:
             role_.on_worker_time(f.id);
             return dispatch(f, *this, &Job::on_clock_ask);

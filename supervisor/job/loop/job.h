@@ -62,7 +62,9 @@
 #include "supervisor/migration/between_nodes/relay_source.h"
 #include "supervisor/migration/between_nodes/relay_target.h"
 #include "supervisor/job/loop/control_server.h"
+#include "supervisor/job/loop/give_up_requests.h"
 #include "supervisor/programs/policy/job_policy.h"
+#include "supervisor/links/node/guest_activity.h"
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/links/node/old_copies.h"
@@ -144,6 +146,7 @@ private:
              termination_.on_silence();
          },
          .can_recover = std::bind_front(&Protections::covers_all, &protections_)}};
+    GuestActivity activity_{link_, table_, session_};
     OldCopies old_copies_{link_, session_};
     SchedulingSync scheduling_{{loop_, link_, kept_, table_, session_, old_copies_},
         {.ask_what_is_mapped = std::bind_front(&FileServer::ask_what_is_mapped, &file_server_)}};
@@ -250,15 +253,17 @@ private:
         relay_}};
     FirstCheckpoints first_checkpoints_{{setup_, link_, kept_, shared_, table_, protections_}};
     Checkpointer checkpointer_{{link_, control_, kept_, shared_, table_, session_, protections_, syscalls_, incoming_}};
-    CheckpointPlanner planner_{{setup_, loop_, link_, table_, report_, session_, proc_queries_, protections_, first_checkpoints_,
-        checkpointer_}};
+    CheckpointPlanner planner_{{setup_, loop_, link_, table_, report_, session_, activity_, proc_queries_, protections_,
+        first_checkpoints_, checkpointer_}};
     Recovery recovery_{{setup_, table_, inherited_, old_copies_, late_writes_, protections_, first_checkpoints_, syscalls_,
         termination_, incoming_},
         [this](const std::string& line) { report_.say_for_job(line), report_.note({JobEvent::Kind::recovered}); }};
     ProtectionReporter reporter_{setup_, loop_, protections_};
-    ExposureWatch exposures_{{setup_, loop_, group_, table_, report_, proc_queries_, protections_}, exposure_thresholds()};
-    ControlServer control_server_{{setup_, link_, control_, group_, residents_, table_, policy_, session_, requests_,
+    ExposureWatch exposures_{{setup_, loop_, group_, table_, report_, activity_, proc_queries_, protections_},
+        exposure_thresholds()};
+    ControlServer control_server_{{setup_, loop_, link_, control_, group_, residents_, table_, policy_, session_, requests_,
         procfs_, protections_, detacher_, outgoing_, incoming_, relay_, planner_, balancing_, orders_}};
+    GiveUpRequests give_ups_{{setup_, loop_, link_, control_, session_}};
     Evictions evictions_{loop_, table_, report_};
     NodeSupervisors supervisors_{setup_, group_, policy_};
     GroupRole role_{{setup_, loop_, link_, group_, tasks_, residents_, table_, session_, detacher_},
@@ -270,14 +275,14 @@ private:
         {.ask = std::bind_front(&ControlServer::on_ask, &control_server_),
          .tell_balancer = std::bind_front(&JobBalancing::tell_balancer, &balancing_)}};
     ReturnTrips return_trips_{{setup_, loop_, link_, stats_, table_, proc_queries_, outgoing_, role_, orders_}};
-    StayLog stays_{{setup_, loop_, group_, table_, report_, policy_, proc_queries_}};
+    StayLog stays_{{setup_, loop_, group_, table_, report_, policy_, activity_, proc_queries_}};
     JobAccount account_{{setup_, control_, table_, report_, policy_, stays_},
         std::bind_front(&Dispatcher::holds, &dispatcher_)};
     TaskStarts starts_{{setup_, loop_, group_, tasks_, table_, report_, handovers_, supervisors_, orders_, placement_, stays_},
         std::bind_front(&Dispatcher::renew_forecasts, &dispatcher_)};
     Dispatcher dispatcher_{{setup_, group_, tasks_, table_, policy_, role_, starts_}};
-    JobBalancing balancing_{{setup_, loop_, link_, control_, stats_, tasks_, table_, policy_, session_, detacher_, outgoing_,
-        evictions_, role_, orders_, dispatcher_, exposures_}};
+    JobBalancing balancing_{{setup_, loop_, link_, control_, stats_, tasks_, table_, policy_, session_, activity_, detacher_,
+        outgoing_, evictions_, role_, orders_, dispatcher_, exposures_}};
     AutomaticSaves saves_{{setup_, loop_, link_, group_, table_, report_, session_, proc_queries_},
         std::bind_front(&Job::end_supervisors, this)};
     JobFreezer freezer_{{setup_, loop_, control_, group_, table_, injector_, report_, outgoing_, saves_},

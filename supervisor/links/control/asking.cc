@@ -140,7 +140,7 @@ static Result<StandingInJob> look_up_once(HomePid pid) {
     auto its = row_of(pid, job);
     if (!its) return job.silent ? fail(fmt::format("process {}: {}", pid.value, why_silent(*supervisor))) : in_none;
     auto whose = ask_to_move(pid, Wish::whose);
-    return StandingInJob{std::move(*its), whose && whose->text == kIsBalanced, job.protection_of(pid)};
+    return StandingInJob{std::move(*its), whose && whose->text == kIsBalanced, job.protection_of(pid), job.silence_of(pid)};
 }
 
 Result<StandingInJob> standing_in_job(HomePid pid) {

@@ -10,6 +10,7 @@
 #include "supervisor/base/counters/remote_cpu_time.h"
 #include "supervisor/base/options/steering.h"
 #include "supervisor/links/control/job_inheritance.h"
+#include "supervisor/links/control/job_status.h"
 
 namespace omx {
 
@@ -22,6 +23,7 @@ struct StandingInJob {
     PlacedFrame placed;
     bool balanced = false;
     std::optional<checkpoint::ProtectionStatus> protection;
+    std::optional<NodeSilence> silence;
 };
 // An error if it is in no job that we may ask, or its job does not answer.
 Result<StandingInJob> standing_in_job(HomePid);

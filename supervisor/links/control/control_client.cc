@@ -44,8 +44,11 @@ private:
             listing_.job = from_bytes<JobStatus>(frame.body).value_or(JobStatus());
         } else if (frame.type == FrameType::placed) {
             auto row = decode<PlacedFrame>(frame.body);
-            if (row && may_speak_for(listing_.user, row->pid) && seen_.insert(row->pid).second)
-                listing_.processes.push_back(std::move(*row));
+            if (!row || !may_speak_for(listing_.user, row->pid) || !seen_.insert(row->pid).second) return true;
+            if (listing_.silence) listing_.unanswered.insert(row->pid);
+            listing_.processes.push_back(std::move(*row));
+        } else if (frame.type == FrameType::silence) {
+            if (auto silence = decode<NodeSilence>(frame.body)) listing_.silence = std::move(*silence);
         } else {
             return false;
         }
@@ -85,6 +88,10 @@ std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Deadlin
         }
     }
     return listings;
+}
+
+std::string describe(const NodeSilence& silence) {
+    return fmt::format("node {} has not answered for {} s", printable(silence.node), silence.silent_ms / 1000);
 }
 
 std::string why_silent(pid_t supervisor) {

@@ -1,6 +1,8 @@
 // A command's side of a supervisor's control socket: reaching it, and listing the processes of jobs.
 #pragma once
 #include <map>
+#include <set>
+
 #include "protocol/base/waiting.h"
 #include "protocol/recovery/messages.h"
 #include "protocol/transport/link.h"
@@ -21,6 +23,8 @@ struct JobListing {
     std::vector<PlacedFrame> processes;                          // Only those that this supervisor may speak for.
     std::map<HomePid, checkpoint::ProtectionStatus> protection;  // None of untraced ones.
     bool silent = false;                                         // It has not finished its answer in time.
+    std::optional<NodeSilence> silence;                          // Of its node.
+    std::set<HomePid> unanswered;                                // The guests whose figures lack the node's part.
     double answered_at = 0;
     uid_t user = 0;
     JobStatus job;  // Its id is empty if the supervisor has not told it.
@@ -29,12 +33,17 @@ struct JobListing {
         auto found = protection.find(pid);
         return found == protection.end() ? std::nullopt : std::optional(found->second);
     }
+    [[nodiscard]] std::optional<NodeSilence> silence_of(HomePid pid) const {
+        return unanswered.contains(pid) ? silence : std::nullopt;
+    }
 };
 // Asks all at once and waits until the deadline. There is one listing for each, which is empty if that supervisor
 // has exited or refuses.
 std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Deadline = deadline_in(kListingPatience),
                                   JobRequest = JobRequest::none);
 
+// "node NAME has not answered for 12 s"
+std::string describe(const NodeSilence&);
 // What the kernel shows of why a supervisor does not get on, and the remedy if there is one.
 std::string why_silent(pid_t supervisor);
 

@@ -1,5 +1,7 @@
 // What a command asks a supervisor about its job, and the answer (docs/internals/jobs.md).
 #pragma once
+#include <chrono>
+
 #include "protocol/wire/frames.h"
 #include "supervisor/base/counters/job_identity.h"
 #include "supervisor/base/counters/job_tally.h"
@@ -20,11 +22,25 @@ enum class JobRequest : uint8_t {
     dump,
     end_saved,
     name_file,  // It precedes end_saved. The place is the next piece of the file's path, in hex.
+    // The place is a node. The answer is `other_node` if the link does not lead there. There is no list.
+    give_up,
+    give_up_by_force,  // Even if the node answers.
+};
+constexpr std::string_view kNodeStillAnswers =
+    "it still answers. `omxsup ctl bring` fetches your processes without loss, and --force gives it up anyway";
+
+// For so long a supervisor waits for its node before it answers a command. Commands wait longer for the supervisor.
+constexpr std::chrono::milliseconds kNodePatience{1500};
+
+// The body of a `silence` frame.
+struct NodeSilence {
+    std::string node;
+    uint64_t silent_ms = 0;
 };
 
 inline JobRequest job_request_in(const AskFrame& ask) {
-    bool is_one =
-        ask.wish == Wish::list && ask.pid.value > 0 && ask.pid.value <= std::to_underlying(JobRequest::name_file);
+    bool is_one = ask.wish == Wish::list && ask.pid.value > 0 &&
+                  ask.pid.value <= std::to_underlying(JobRequest::give_up_by_force);
     return is_one ? static_cast<JobRequest>(ask.pid.value) : JobRequest::none;
 }
 

@@ -6,6 +6,7 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
+#include "protocol/transport/tunnel_address.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/os/home_clocks.h"
 #include "supervisor/links/node/job_report.h"
@@ -18,7 +19,7 @@ void NodeSession::prepare_to_rejoin() {
     silence_.reset();
     if (setup_.grace.count() == 0) return;
     reconnection_.emplace(
-        loop_, link_, setup_.token, setup_.patience_s, std::bind_front(&NodeSession::go_on_over, this),
+        loop_, link_, setup_.node_name, setup_.token, setup_.patience_s, std::bind_front(&NodeSession::go_on_over, this),
         [this] { link_lost(*broken_); }, [this] { return finder_.can_look() && !hooks_.can_recover(); });
     addresses_.emplace(loop_, [this] { look_at_address(); });
     finder_.start();
@@ -40,11 +41,11 @@ void NodeSession::go_on_over(std::unique_ptr<Channel> channel, uint64_t frames_t
     auto goes_on = link_.resume(std::move(channel), frames_there);
     if (!goes_on) return link_lost(goes_on.error());
     broken_.reset();
-    has_told_of_silence_ = false;
     silence_.on_reconnection();
     finder_.start();
     loop_.watch_readable(link_.fd(), [this] { hooks_.hear_link(); });
-    report_.tell_person(fmt::format("the link to node {} is back", setup_.node_name));
+    told_ = std::max(told_, Told::terminal);
+    on_end_of_silence(fmt::format("the link to node {} is back", setup_.node_name));
 }
 
 void NodeSession::go_down(const std::string& last_words) {
@@ -56,21 +57,47 @@ void NodeSession::go_down(const std::string& last_words) {
 }
 
 SilenceWatch::Hooks NodeSession::silence_hooks() {
-    auto on_silence = [this](std::chrono::milliseconds length) {
-        constexpr std::chrono::seconds kWorthTelling{3}, kLongestWithCheckpoints{10};
-        hooks_.on_silence();
-        bool is_refused = broken_ && reconnection_ && reconnection_->was_refused();
-        if ((length >= kLongestWithCheckpoints || is_refused) && link_up_ && hooks_.can_recover()) return give_up(length);
-        if (length >= kWorthTelling && !has_told_of_silence_) tell_what_waits();
-    };
-    auto on_end = [this] {
-        if (std::exchange(has_told_of_silence_, false))
-            report_.tell_person(fmt::format("node {} answers again", setup_.node_name));
-    };
-    return {[this] { return interest_in_node(); }, [this] { return is_broken(); }, on_silence, on_end};
+    return {[this] { return interest_in_node(); }, [this] { return is_broken(); },
+            std::bind_front(&NodeSession::on_silence, this),
+            [this] { on_end_of_silence(fmt::format("node {} answers again", setup_.node_name)); }};
 }
 
-// Without a signal that waits, only somebody at a terminal would be told of a silence.
+void NodeSession::on_silence(std::chrono::milliseconds length) {
+    constexpr std::chrono::seconds kWorthTellingTerminal{3}, kLong{10};
+    hooks_.on_silence();
+    if (!link_up_) return;
+    const auto seconds = length.count() / 1000;
+    const bool is_refused = broken_ && reconnection_ && reconnection_->was_refused();
+    if ((length >= kLong || is_refused) && hooks_.can_recover())
+        return give_up(broken_.value_or(Error{fmt::format("it has not answered for {} s", seconds)}));
+    const auto audience = length >= kLong ? Told::everybody : length >= kWorthTellingTerminal ? Told::terminal : Told::nobody;
+    const auto waiting = audience > told_ ? what_waits() : "";
+    if (waiting.empty()) return;
+    told_ = audience;
+    if (audience == Told::terminal)
+        return report_.tell_person(fmt::format("node {} does not answer; waiting for {}. Signals that a program handles "
+                                               "wait too, but ^Z and kill -9 work", setup_.node_name, waiting));
+    report_.say_for_job(fmt::format("node {0} has not answered for {1} s; waiting for {2}. {3}; `omxsup give-up {0}` "
+                                    "gives it up now", setup_.node_name, seconds, waiting, when_given_up(length)));
+}
+
+void NodeSession::on_end_of_silence(std::string_view news) {
+    const auto told = std::exchange(told_, Told::nobody);
+    if (told == Told::terminal) report_.tell_person(std::string(news));
+    if (told == Told::everybody) report_.say_for_job(std::string(news));
+}
+
+// TCP, or ssh, ends a dead connection after the job's patience. The grace period begins then.
+std::string NodeSession::when_given_up(std::chrono::milliseconds silence) const {
+    using std::chrono::seconds;
+    const auto until_broken = std::max(seconds(setup_.patience_s) - std::chrono::floor<seconds>(silence), seconds(0));
+    const auto left = broken_ && reconnection_ ? reconnection_->time_left() : until_broken + setup_.grace;
+    const auto text = fmt::format("It will be given up in about {} s", left.count());
+    if (!silence_.is_connection_alive()) return text;
+    if (is_tunnel_address(setup_.node_address)) return text + " if ssh cannot reach it";
+    return "Its connection is alive, so it will not be given up by itself";
+}
+
 SilenceWatch::Interest NodeSession::interest_in_node() const {
     using enum SilenceWatch::Interest;
     if (!link_up_) return none;
@@ -81,34 +108,29 @@ SilenceWatch::Interest NodeSession::interest_in_node() const {
                (p.state.is_held_at_exec() || p.state.is_kill_sent() || p.state.is_core_signal_sent() ||
                 p.state.holds_threads() || p.signals_in_flight.count());
     };
-    if (broken_ || std::ranges::any_of(table_.processes(), is_signalled)) return urgent;
-    if (hooks_.can_recover()) return occasional;
-    if (!isatty(setup_.messages.get())) return none;
-    return table_.count_away() > 0 ? occasional : latent;
+    return broken_ || std::ranges::any_of(table_.processes(), is_signalled) ? urgent : occasional;
 }
 
 // A node that was only cut off finds the end of the job behind what it has missed, and ends its guests.
-void NodeSession::give_up(std::chrono::milliseconds silence) {
+void NodeSession::give_up(const Error& why) {
+    if (!link_up_) return;
     if (!broken_) link_.send(FrameType::over, 0, View());
     shutdown(link_.fd(), SHUT_WR);
     reconnection_.reset();
-    link_lost(broken_.value_or(Error{fmt::format("it has not answered for {} s", silence.count() / 1000)}));
+    link_lost(why);
 }
 
-void NodeSession::tell_what_waits() {
+std::string NodeSession::what_waits() const {
     constexpr size_t kMostNamed = 3;
     std::map<HomePid, const DeputyProcess*> waiting;
     for (const auto& [pid, p] : table_.processes())
         if ((p->state.is_remote() || p->departure || p->homecoming) && !p->state.is_exiting()) waiting[pid] = p.get();
-    if (waiting.empty()) return;
+    if (waiting.empty()) return {};
     std::vector<std::string> names;
     for (const auto& [pid, p] : waiting)
         if (names.size() < kMostNamed) names.push_back(fmt::format("{} ({})", pid.value, command_line_of(*p)));
     if (waiting.size() > kMostNamed) names.push_back(fmt::format("and {} more", waiting.size() - kMostNamed));
-    has_told_of_silence_ = true;
-    report_.tell_person(fmt::format("node {} does not answer; waiting for process{} {}. Signals that a program handles "
-                                    "wait too, but ^Z and kill -9 work",
-                                    setup_.node_name, waiting.size() > 1 ? "es" : "", fmt::join(names, ", ")));
+    return fmt::format("process{} {}", waiting.size() > 1 ? "es" : "", fmt::join(names, ", "));
 }
 
 bool NodeSession::leads_to(const std::string& address) const {

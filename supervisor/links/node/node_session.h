@@ -41,6 +41,8 @@ public:
     void link_lost(const Error&);
     void link_broke(const Error&);
     void prepare_to_rejoin();
+    // Treats the node as dead, although it may only be cut off.
+    void give_up(const Error& why);
     void too_much(std::string_view limit, uint64_t most, std::string_view what);
     // The link is given up for good. Processes that are on the node end with `last_words`. Only the first call counts.
     void go_down(const std::string& last_words);
@@ -67,8 +69,11 @@ private:
     void on_node_found(const Endpoint&);
     SilenceWatch::Hooks silence_hooks();
     SilenceWatch::Interest interest_in_node() const;
-    void tell_what_waits();
-    void give_up(std::chrono::milliseconds silence);
+    void on_silence(std::chrono::milliseconds length);
+    void on_end_of_silence(std::string_view news);
+    // Empty if no process waits for the node.
+    std::string what_waits() const;
+    std::string when_given_up(std::chrono::milliseconds silence) const;
 
     Hooks hooks_;
 
@@ -79,7 +84,9 @@ private:
     RevocationWatch revocation_{loop_, link_, [this] { link_lost({"it has been removed from the cluster"}); }};
     NodeFinder finder_{loop_, link_, {[this] { return is_broken(); }, [this](auto& at) { on_node_found(at); }}};
     SilenceWatch silence_{loop_, link_, silence_hooks()};
-    bool has_told_of_silence_ = false, has_unhandled_loss_ = false;
+    // Who has been told of the present silence.
+    enum class Told : uint8_t { nobody, terminal, everybody } told_ = Told::nobody;
+    bool has_unhandled_loss_ = false;
     std::string line_of_each_;
     Clock::time_point clocks_told_ = Clock::now();
     UniqueFd clock_set_;  // Readable when CLOCK_REALTIME has been set.

@@ -20,6 +20,8 @@ using namespace std::chrono_literals;
 constexpr std::chrono::milliseconds kAttempt = 3s;
 // Behind one that fails: from the first to the second, twice as much each time.
 constexpr std::chrono::milliseconds kShortestPause = 5ms, kLongestPause = 500ms;
+// A node whose address refuses for so long is dead, or gossip would have brought its new address.
+constexpr std::chrono::seconds kLongestSearch = 8s;
 constexpr size_t kAnswerBytes = sizeof(FrameHeader) + Rejoined::kBytes;
 
 bool is_loopback(const sockaddr_storage& peer) {
@@ -37,10 +39,10 @@ bool was_closed_by_peer(int socket) {
 
 }  // namespace
 
-Reconnection::Reconnection(Loop& loop, const Link& link, const SessionToken& token, unsigned patience_s, Joined joined, GivenUp given_up,
-                           KeepsLooking keeps_looking)
-    : loop_(loop), token_(token), patience_s_(patience_s), joined_(std::move(joined)), given_up_(std::move(given_up)),
-      keeps_looking_(std::move(keeps_looking)) {
+Reconnection::Reconnection(Loop& loop, const Link& link, std::string node, const SessionToken& token, unsigned patience_s,
+                           Joined joined, GivenUp given_up, KeepsLooking keeps_looking)
+    : loop_(loop), node_(std::move(node)), token_(token), patience_s_(patience_s), joined_(std::move(joined)),
+      given_up_(std::move(given_up)), keeps_looking_(std::move(keeps_looking)) {
     if (link.key()) key_ = *link.key();
     peer_.bytes = sizeof peer_.name;
     if (getpeername(link.fd(), reinterpret_cast<sockaddr*>(&peer_.name), &peer_.bytes) != 0) peer_.bytes = 0;
@@ -48,7 +50,9 @@ Reconnection::Reconnection(Loop& loop, const Link& link, const SessionToken& tok
 
 void Reconnection::begin(const Link& link, std::chrono::seconds patience) {
     has_kept_address_ = was_closed_by_peer(link.fd());
-    was_refused_ = false;
+    refused_since_.reset();
+    // A tunnel may come back, and a home that has moved may be among strangers.
+    limits_search_ = !is_loopback(peer_.name) && peer_.family() != AF_UNIX && has_its_address(link.fd());
     trying_ = true;
     frames_here_ = link.counters().frames_in;
     pause_ = kShortestPause;
@@ -60,7 +64,17 @@ void Reconnection::begin(const Link& link, std::chrono::seconds patience) {
 // The clock goes on while a virtual machine is paused or a job is frozen. That time has not been used for trying.
 void Reconnection::discount_sleep() {
     auto now = Clock::now();
-    if (now - due_ > kAttempt) until_ += now - std::exchange(due_, now);
+    if (now - due_ <= kAttempt) return;
+    until_ += now - std::exchange(due_, now);
+    refused_since_.reset();
+}
+
+Reconnection::Clock::time_point Reconnection::deadline() const {
+    return refused_since_ && limits_search_ && !other_ ? std::min(until_, *refused_since_ + kLongestSearch) : until_;
+}
+
+std::chrono::seconds Reconnection::time_left() const {
+    return std::max(std::chrono::ceil<std::chrono::seconds>(deadline() - Clock::now()), 0s);
 }
 
 void Reconnection::try_again_in(std::chrono::nanoseconds time) {
@@ -71,11 +85,14 @@ void Reconnection::try_again_in(std::chrono::nanoseconds time) {
 
 void Reconnection::try_to_connect() {
     if (!trying_) return;
-    if (attempt_fd() >= 0) has_kept_address_ = false;
+    if (attempt_fd() >= 0) {
+        has_kept_address_ = false;
+        refused_since_.reset();
+    }
     drop_attempt();
     discount_sleep();
     if (other_) std::swap(peer_, *other_);
-    if (Clock::now() >= until_) return give_up();
+    if (Clock::now() >= deadline()) return give_up();
     try_again_in(std::min<std::chrono::nanoseconds>(kAttempt, until_ - Clock::now()));
     socket_.reset(socket(peer_.family(), SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
     if (!socket_) return failed(errno);
@@ -113,9 +130,15 @@ void Reconnection::on_connected() {
 // The daemon's refusal is plain, and so anybody on the way could forge it. But such a one could also keep the link down.
 void Reconnection::on_handshake(TlsChannel& tls) {
     auto done = tls.shake_hands();
-    if (!done && done.error().code == kRefusedInPlain) return is_refusal_final() ? give_up() : failed(kRefusedInPlain);
+    if (!done && done.error().code == kRefusedInPlain) return on_refusal(done.error().what);
     if (!done) return failed(ECONNRESET);
     if (*done) loop_.watch_readable(tls.fd(), [this] { on_answer(); });
+}
+
+void Reconnection::on_refusal(const std::string& reason) {
+    if (reason == job_has_ended_on(node_) || is_refusal_final()) return give_up();
+    limits_search_ = false;  // Another node has its address, so it has probably moved.
+    failed(kRefusedInPlain);
 }
 
 // What follows it belongs to the link, so that no byte more may be read.
@@ -137,8 +160,9 @@ void Reconnection::on_answer() {
 }
 
 void Reconnection::failed(int code) {
-    was_refused_ = code == ECONNREFUSED || code == kRefusedInPlain;
-    if (!was_refused_ && code != ECONNRESET && code != EPIPE) has_kept_address_ = false;
+    const bool is_refused = code == ECONNREFUSED || code == kRefusedInPlain;
+    refused_since_ = is_refused ? std::optional(refused_since_.value_or(Clock::now())) : std::nullopt;
+    if (!is_refused && code != ECONNRESET && code != EPIPE) has_kept_address_ = false;
     drop_attempt();
     // A node that nobody listens for has ended, and its guests with it. But on this machine it may be a tunnel's end, which
     // comes back with the network.

@@ -22,7 +22,7 @@ public:
     // Whether to go on after a refusal that may come from another machine, which has got the node's address.
     using KeepsLooking = std::function<bool()>;
     // The link is still connected to the node.
-    Reconnection(Loop&, const Link&, const SessionToken&, unsigned patience_s, Joined, GivenUp, KeepsLooking);
+    Reconnection(Loop&, const Link&, std::string node, const SessionToken&, unsigned patience_s, Joined, GivenUp, KeepsLooking);
     ~Reconnection() { drop_attempt(); }
 
     // Tries at once, and then again and again for so long. The link still has the connection that has ended.
@@ -30,7 +30,9 @@ public:
     // The node may be there now. Attempts alternate between this and the address that has worked last.
     void also_try(const Endpoint& other) { other_ = other; }
     // At the last attempt nothing listened, or the job was not known.
-    bool was_refused() const { return was_refused_; }
+    bool was_refused() const { return refused_since_.has_value(); }
+    // Until it gives up, if the attempts go on as they do.
+    std::chrono::seconds time_left() const;
 
 private:
     using Clock = std::chrono::steady_clock;
@@ -39,14 +41,17 @@ private:
     void discount_sleep();
     void on_connected();
     void on_handshake(TlsChannel&);
+    void on_refusal(const std::string& reason);
     void on_answer();
     int attempt_fd() const { return channel_ ? channel_->fd() : socket_.get(); }
     void failed(int code);
     bool is_refusal_final();
+    Clock::time_point deadline() const;
     void give_up();
     void drop_attempt();
 
     Loop& loop_;
+    std::string node_;
     SessionToken token_;
     std::optional<LinkKey> key_;
     unsigned patience_s_;
@@ -56,7 +61,9 @@ private:
     Endpoint peer_{};
     std::optional<Endpoint> other_;
     uint64_t frames_here_ = 0;
-    bool trying_ = false, was_refused_ = false;
+    bool trying_ = false;
+    std::optional<Clock::time_point> refused_since_;        // Each attempt since then has been refused.
+    bool limits_search_ = false;                            // Refusals that last show that the node is dead.
     bool has_kept_address_ = false;                         // The node has closed the link, and each attempt was answered since.
     std::chrono::milliseconds pause_{};
     Clock::time_point until_{}, due_{};

@@ -57,6 +57,12 @@ void SilenceWatch::expect_answer() {
     step_in(kStep);
 }
 
+bool SilenceWatch::has_unread_answer() const { return !hooks_.is_broken() && has_unread_bytes(link_.fd()); }
+
+bool SilenceWatch::is_connection_alive() const {
+    return !hooks_.is_broken() && delivery_over(link_.fd()) != Delivery::stalled;
+}
+
 void SilenceWatch::ask_for_receipt() {
     probe();
     receipt_ = probes_;
@@ -68,7 +74,6 @@ bool SilenceWatch::on_answer() {
     return true;
 }
 
-// Every release answers a ping that names no process at once.
 void SilenceWatch::probe() {
     probes_++;
     link_.send(FrameType::ping, 0, View());
@@ -79,17 +84,13 @@ void SilenceWatch::step_in(milliseconds time) { step_ = next_.ring_in(time) ? ti
 void SilenceWatch::step() {
     auto interest = hooks_.interest();
     auto last_step = std::exchange(step_, {});
+    if (interest == Interest::none) return;
     bool is_broken = hooks_.is_broken();
-    if (has_heard() || (!is_broken && has_unread_bytes(link_.fd()))) {
+    if (has_heard() || has_unread_answer()) {
         bytes_heard_ = link_.counters().bytes_in;
         quiet_ = unanswered_ = {};
-        if (interest != Interest::none) step_in(interest == Interest::urgent || is_broken ? kStep : kIdleStep);
+        step_in(interest == Interest::urgent || is_broken ? kStep : kIdleStep);
         if (std::exchange(is_silent_, false)) hooks_.on_end_of_silence();
-        return;
-    }
-    if (interest < Interest::occasional && !is_silent_) {
-        quiet_ = unanswered_ = {};
-        if (interest == Interest::latent) step_in(kIdleStep);
         return;
     }
     quiet_ += last_step;

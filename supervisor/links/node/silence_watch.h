@@ -1,5 +1,5 @@
 // Finds out within seconds that a node does not answer, which takes TCP minutes (docs/internals/rejoin.md). It never
-// gives the link up. It owns the probes and their timer, and costs nothing while nobody wants to know.
+// gives the link up. It owns the probes and their timer.
 #pragma once
 #include <chrono>
 #include <functional>
@@ -11,8 +11,8 @@ namespace omx {
 
 class SilenceWatch {
 public:
-    // `none` stops the timer. While it is `latent` the timer runs, but nothing is sent.
-    enum class Interest : uint8_t { none, latent, occasional, urgent };
+    // `none` stops the timer.
+    enum class Interest : uint8_t { none, occasional, urgent };
     struct Hooks {
         std::function<Interest()> interest;
         std::function<bool()> is_broken;
@@ -20,7 +20,7 @@ public:
         std::function<void(std::chrono::milliseconds)> on_silence;
         std::function<void()> on_end_of_silence;
     };
-    static constexpr std::chrono::milliseconds kStep{250}, kIdleStep{2000};
+    static constexpr std::chrono::milliseconds kStep{250}, kIdleStep{1000};
     // The time for which a probe may go unanswered, if TCP has not delivered it and if it has.
     static constexpr std::chrono::milliseconds kUndelivered{1000}, kDelivered{3000};
 
@@ -32,11 +32,14 @@ public:
     void on_reconnection();
     // Something has been sent that the node should answer soon.
     void expect_answer();
-    // The interest may have risen.
-    void stay_alert() {
-        if (step_ == std::chrono::milliseconds() && hooks_.interest() != Interest::none) step_in(kIdleStep);
-    }
+    // Sends a ping, which the node answers at once.
+    void probe();
     [[nodiscard]] bool is_silent() const { return is_silent_ && !has_heard(); }
+    // For how long nothing has come from the node. It can be short by kIdleStep.
+    [[nodiscard]] std::chrono::milliseconds length() const { return has_heard() ? std::chrono::milliseconds() : quiet_; }
+    [[nodiscard]] bool has_unread_answer() const;
+    // Whether the other end of the connection has acknowledged all that was sent, or is doing so.
+    [[nodiscard]] bool is_connection_alive() const;
     // The answer to a probe shows that the node has all that was sent before it.
     void ask_for_receipt();
     [[nodiscard]] bool awaits_receipt() const { return answers_ < receipt_; }
@@ -47,7 +50,6 @@ public:
 
 private:
     [[nodiscard]] bool has_heard() const { return link_.counters().bytes_in != bytes_heard_; }
-    void probe();
     void step_in(std::chrono::milliseconds);
 
     Link& link_;

@@ -14,7 +14,10 @@ void ExposureHistory::sample(bool is_exposed, double now) {
     double step_s = std::min(now - sampled_.value_or(now), kLongestStepS);
     sampled_ = now;
     away_s_ += step_s;
-    if (is_exposed) exposed_s_ += step_s;
+    if (is_exposed)
+        exposed_s_ += step_s;
+    else
+        asked_at_ = 0;
     recent_s_ =
         std::clamp(recent_s_ + (is_exposed ? step_s : -kWeightOfProtection * step_s), 0.0, 2 * thresholds_.exposed_s);
 }
@@ -22,6 +25,7 @@ void ExposureHistory::sample(bool is_exposed, double now) {
 bool ExposureHistory::take_turn_to_ask(double now) {
     constexpr double kQuestionsPerThreshold = 6;
     if (!is_due() || now < next_question_) return false;
+    asked_at_ = now;
     next_question_ = now + thresholds_.exposed_s / kQuestionsPerThreshold;
     return true;
 }

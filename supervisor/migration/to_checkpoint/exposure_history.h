@@ -23,6 +23,8 @@ public:
 
     // True now and then while it has been exposed for long. Only its node knows its CPU time.
     bool take_turn_to_ask(double now);
+    // It is 0 if that was not during the present exposure.
+    [[nodiscard]] double asked_at() const { return asked_at_; }
     // True at most once.
     bool take_warning(double cpu_s);
     [[nodiscard]] bool was_mostly_exposed() const;
@@ -34,7 +36,7 @@ private:
     std::optional<double> sampled_;
     double away_s_ = 0, exposed_s_ = 0;
     double recent_s_ = 0;  // Exposed time, which protected time wears off.
-    double next_question_ = 0;
+    double next_question_ = 0, asked_at_ = 0;
     bool has_warned_ = false;
 };
 

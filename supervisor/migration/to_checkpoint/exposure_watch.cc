@@ -5,6 +5,7 @@
 #include "supervisor/base/slow_io/parcel.h"
 #include "supervisor/checkpoints/guard/protections.h"
 #include "supervisor/files/procfs/proc_queries.h"
+#include "supervisor/links/node/guest_activity.h"
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
@@ -34,7 +35,7 @@ void ExposureWatch::sample() {
         bool is_exposed = !guest->is_protected();
         auto& history = histories_.try_emplace(pid, thresholds_).first->second;
         history.sample(is_exposed, now);
-        if (is_exposed && history.take_turn_to_ask(now))
+        if (is_exposed && activity_.has_run_since(pid, history.asked_at()) && history.take_turn_to_ask(now))
             queries_.ask_cpu_time(pid, std::bind_front(&ExposureWatch::on_cpu_time, this, pid));
     }
 }

@@ -16,6 +16,7 @@ struct ExposureWatchDeps {
     SupervisorGroup& group_;
     ProcessTable& table_;
     JobReport& report_;
+    GuestActivity& activity_;
     ProcQueries& queries_;
     Protections& protections_;
 };
