@@ -2,7 +2,7 @@
 import re
 import time
 
-from context import guests_of, read_line, wait_until
+from context import guests_of, wait_until
 from harness.mortal_nodes import mortal_cluster
 from harness.ssh import SshHost
 from interface import Script
@@ -44,6 +44,8 @@ def case_a_silent_node_is_named_with_the_time_of_its_silence(ctx):
         ctx.expect(shown["state"] == "not answering" and [each["name"] for each in shown["silent_nodes"]] == ["lab7"],
                    f"jobs shows {shown}")
         ctx.expect("(not answering: node lab7 for " in cluster.omxsup("jobs"), cluster.omxsup("jobs"))
+        cluster.omxsup("give-up", "lab7")
+        errors_at_end(ctx, job)
 
 
 def case_give_up_ends_the_wait_of_all_jobs_for_that_node(ctx):
@@ -82,10 +84,11 @@ def case_give_up_needs_force_for_a_node_that_answers(ctx):
 def case_give_up_names_a_node_over_ssh_by_its_place(ctx):
     host = SshHost(ctx.stage)
     job, _ = start_echo(ctx, omxsup(ctx, host, "run", "--grace=1h", "--on", host.place))
-    status, _, errors = ctx.run(omxsup(ctx, host, "give-up", "--force", host.place))
+    status, _, errors = ctx.run_beside(omxsup(ctx, host, "give-up", "--force", host.place))
     ctx.expect(status == 0, f"give-up says {errors!r}")
-    ctx.expect(b"has given it up" in read_line(job.stderr.fileno(), ctx.stage.timeout_s), "the job goes on")
-    ctx.expect(ctx.end(job)[0] == 125, "the job has not ended with 125")
+    job.wait(ctx.stage.timeout_s)
+    status, _, errors = ctx.end(job)
+    ctx.expect(status == 125 and b"has given it up" in errors, f"{status} after {errors!r}")
 
 
 def case_a_node_that_is_known_to_be_dead_costs_no_grace_period(ctx):

@@ -54,7 +54,8 @@ slow_cases += '''
   process_with_a_waiting_thread_outlives_its_supervisor a_node_that_dies_keeps_what_was_synced_and_comes_back
   half_done_write_that_is_cut_short_at_home_counts_all_parts link_that_is_cut
   a_half_done_call_keeps_its_time_out_when_it_leaves network_that_comes_back a_node_that_comes_back_changes_nothing
-  a_node_that_comes_back_changes_nothing_in_an_export
+  a_node_that_comes_back_changes_nothing_in_an_export a_silent_node_is_named_with_the_time_of_its_silence
+  a_node_that_is_known_to_be_dead_costs_no_grace_period give_up_needs_force_for_a_node_that_answers
 '''.split()
 
 # Cases that take many seconds, most of them because they act at random moments. Only the soak runs them.
