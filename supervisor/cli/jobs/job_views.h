@@ -12,7 +12,7 @@ struct JobActivity {
     uint64_t running = 0, waiting = 0;
     std::vector<std::string> places;
     double cpus = 0;
-    uint64_t exposed = 0, exposed_cpu_ms = 0;  // Of the guests that would be lost with their nodes.
+    uint64_t exposed = 0, exposed_cpu_ms = 0;   // Of the guests that would be lost with their nodes.
     std::map<std::string, uint64_t> silent_ms;  // By node, for those that do not answer.
 };
 

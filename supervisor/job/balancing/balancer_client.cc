@@ -30,8 +30,8 @@ void BalancerClient::tick() {
     std::erase_if(questions_, [&](auto& each) { return !std::ranges::binary_search(remote, each.second.first); });
     std::erase_if(answered_, [&](auto& each) { return !std::ranges::binary_search(remote, each.first.first); });
     if (questions_.empty() && !awaits_activity_ && !remote.empty()) {
-        awaits_activity_ = activity_.refresh([this, regroups] { ask_about_active_guests(regroups); });
-        if (awaits_activity_) return;
+        awaits_activity_ = true;
+        return activity_.refresh([this, regroups] { ask_about_active_guests(regroups); });
     }
     send_report();
 }

@@ -57,10 +57,10 @@ std::vector<BalancedProcess> JobBalancing::balanced_processes() const {
                           dispatcher_.holds(pid);
         const auto* task = tasks_.find(pid);
         bool is_in_call = std::ranges::any_of(p->threads, [](auto& each) { return each.second->call.is_posted(); });
-        all.push_back({pid, p->program, p->state.is_remote() ? node : "", p->why.text, in_transit,
-                       p->moves, p->calls, evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu,
-                       p->cpu_needs.suspects(), policy_.for_balancer(*p), p->steering.stays_with_sharers(),
-                       tasks_.queued_as(pid), stats_.link_times.seconds_of(pid), is_in_call, p->stopped,
+        all.push_back({pid, p->program, p->state.is_remote() ? node : "", p->why.text, in_transit, p->moves, p->calls,
+                       evictions_.has(*p), awaited_bytes(*p), setup_.hello.allows_richer_cpu, p->cpu_needs.suspects(),
+                       policy_.for_balancer(*p), p->steering.stays_with_sharers(), tasks_.queued_as(pid),
+                       stats_.link_times.seconds_of(pid), is_in_call, p->stopped,
                        task ? task->descendants : ProgramRun(), exposures_.was_mostly_exposed(pid)});
     }
     return all;

@@ -71,7 +71,7 @@ bool JobAccount::answers(uint64_t client, const AskFrame& ask) {
     if (auto process = ask.wish == Wish::detach && control_.is_owner(client) ? KnownProcess::of(ask.pid) : std::nullopt)
         report_.note({JobEvent::Kind::detached, 0, *process});
     auto request = job_request_in(ask);
-    if (request == JobRequest::none) return false;
+    if (request == JobRequest::none || gives_up_node(request)) return false;
     if (request == JobRequest::identify || request == JobRequest::describe) {
         JobStatus status{setup_.identity, setup_.founds_job, report_.tally()};
         for (const auto& [pid, p] : table_.processes())

@@ -186,8 +186,8 @@ void StayLog::ask_balancer() {
 void StayLog::ask_node() {
     if (std::ranges::all_of(open_, [](const auto& each) { return each.second.node.empty(); })) return;
     next_sample_.ring_in(node_pause(setup_));
-    if (awaits_activity_) return;
-    awaits_activity_ = activity_.refresh([this, now = monotonic_seconds()] {
+    if (std::exchange(awaits_activity_, true)) return;
+    activity_.refresh([this, now = monotonic_seconds()] {
         awaits_activity_ = false;
         ask_about_active_guests(std::exchange(sampled_at_, now));
     });

@@ -76,6 +76,7 @@ bool has_long_write(const DeputyProcess& p) {
 static bool may_leave_later(DeputyProcess&);
 
 void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
+    if (give_ups_.answers(client, ask)) return;
     if (ask.wish == Wish::list) return tell_all(client, ask.place == checkpoint::kAsksForStatus);
     if (ask.wish == Wish::call_off) return call_off(client, ask.pid);
     auto p = table_.process(ask.pid);

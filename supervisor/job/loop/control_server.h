@@ -5,6 +5,7 @@
 #include <optional>
 
 #include "protocol/event/alarm.h"
+#include "supervisor/job/loop/give_up_requests.h"
 #include "supervisor/links/control/control.h"
 #include "supervisor/process/records/deputies.h"
 
@@ -72,6 +73,7 @@ private:
 
     std::map<uint64_t, Listed> listed_;       // By the id of the query for its usage on the node.
     std::map<uint64_t, AskFrame> postponed_;  // By client.
+    GiveUpRequests give_ups_{{setup_, loop_, link_, control_, session_}};
     Alarm listing_deadline_{loop_, [this] { end_overdue_listings(); }};
 };
 

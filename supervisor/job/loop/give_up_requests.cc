@@ -10,7 +10,7 @@ namespace omx {
 
 bool GiveUpRequests::answers(uint64_t client, const AskFrame& ask) {
     const auto request = job_request_in(ask);
-    if (request != JobRequest::give_up && request != JobRequest::give_up_by_force) return false;
+    if (!gives_up_node(request)) return false;
     const bool is_named = ask.place == setup_.node_name || ask.place == place_of_address(setup_.node_address) ||
                           session_.leads_to(ask.place);
     if (!control_.is_owner(client)) {

@@ -1,5 +1,5 @@
-// Answers `omxsup give-up`. It owns the requests that wait to see whether the node still answers, and may call the
-// services.
+// The part of the ControlServer that answers `omxsup give-up`. It owns the requests that wait to see whether the node
+// still answers, and may call the services.
 #pragma once
 #include <vector>
 

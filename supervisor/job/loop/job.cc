@@ -20,7 +20,6 @@ namespace omx {
 
 Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std::move(setup)), loop_(loop), link_(link),
       control_(loop, [this](uint64_t client, const AskFrame& ask) {
-                   if (give_ups_.answers(client, ask)) return;
                    if (!freezer_.answers(client, ask) && !account_.answers(client, ask)) control_server_.on_ask(client, ask);
                },
                std::bind_front(&ControlServer::on_library, &control_server_)),

@@ -62,7 +62,6 @@
 #include "supervisor/migration/between_nodes/relay_source.h"
 #include "supervisor/migration/between_nodes/relay_target.h"
 #include "supervisor/job/loop/control_server.h"
-#include "supervisor/job/loop/give_up_requests.h"
 #include "supervisor/programs/policy/job_policy.h"
 #include "supervisor/links/node/guest_activity.h"
 #include "supervisor/links/node/job_report.h"
@@ -146,7 +145,7 @@ private:
              termination_.on_silence();
          },
          .can_recover = std::bind_front(&Protections::covers_all, &protections_)}};
-    GuestActivity activity_{link_, table_, session_};
+    GuestActivity activity_{link_, table_};
     OldCopies old_copies_{link_, session_};
     SchedulingSync scheduling_{{loop_, link_, kept_, table_, session_, old_copies_},
         {.ask_what_is_mapped = std::bind_front(&FileServer::ask_what_is_mapped, &file_server_)}};
@@ -263,7 +262,6 @@ private:
         exposure_thresholds()};
     ControlServer control_server_{{setup_, loop_, link_, control_, group_, residents_, table_, policy_, session_, requests_,
         procfs_, protections_, detacher_, outgoing_, incoming_, relay_, planner_, balancing_, orders_}};
-    GiveUpRequests give_ups_{{setup_, loop_, link_, control_, session_}};
     Evictions evictions_{loop_, table_, report_};
     NodeSupervisors supervisors_{setup_, group_, policy_};
     GroupRole role_{{setup_, loop_, link_, group_, tasks_, residents_, table_, session_, detacher_},

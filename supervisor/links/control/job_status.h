@@ -26,6 +26,7 @@ enum class JobRequest : uint8_t {
     give_up,
     give_up_by_force,  // Even if the node answers.
 };
+constexpr bool gives_up_node(JobRequest request) { return request >= JobRequest::give_up; }
 constexpr std::string_view kNodeStillAnswers =
     "it still answers. `omxsup ctl bring` fetches your processes without loss, and --force gives it up anyway";
 

@@ -1,19 +1,16 @@
 #include "supervisor/links/node/guest_activity.h"
 
 #include "protocol/base/clocks.h"
-#include "supervisor/links/node/node_session.h"
 #include "supervisor/process/records/process_table.h"
 
 namespace omx {
 
-bool GuestActivity::refresh(std::function<void()> on_answer) {
-    if (!session_.is_up() || session_.is_broken()) return false;
+void GuestActivity::refresh(std::function<void()> on_answer) {
     if (waiting_.empty()) {
         asked_at_ = monotonic_seconds();
         link_.send(FrameType::activity, 0, View());
     }
     waiting_.push_back(std::move(on_answer));
-    return true;
 }
 
 void GuestActivity::on_answer(const ActivityFrame& active) {

@@ -12,12 +12,10 @@ namespace omx {
 
 class GuestActivity {
 public:
-    GuestActivity(Link& link, ProcessTable& table, NodeSession& session)
-        : link_(link), table_(table), session_(session) {}
+    GuestActivity(Link& link, ProcessTable& table) : link_(link), table_(table) {}
 
-    // Asks the node, or joins the query that is under way. Returns false if the link is broken or down. There is no
-    // call if the node never answers.
-    bool refresh(std::function<void()> on_answer);
+    // Asks the node, or joins the query that is under way. There is no call if the node never answers.
+    void refresh(std::function<void()> on_answer);
     void on_answer(const ActivityFrame&);
     // Only a query that was sent after `time` counts. The node answers in order, so if this is true, it has also
     // answered whatever was asked at that time. `time` is of monotonic_seconds().
@@ -26,7 +24,6 @@ public:
 private:
     Link& link_;
     ProcessTable& table_;
-    NodeSession& session_;
 
     double asked_at_ = 0;
     std::vector<std::function<void()>> waiting_;

@@ -36,7 +36,9 @@ public:
     void probe();
     [[nodiscard]] bool is_silent() const { return is_silent_ && !has_heard(); }
     // For how long nothing has come from the node. It can be short by kIdleStep.
-    [[nodiscard]] std::chrono::milliseconds length() const { return has_heard() ? std::chrono::milliseconds() : quiet_; }
+    [[nodiscard]] std::chrono::milliseconds length() const {
+        return has_heard() ? std::chrono::milliseconds() : quiet_;
+    }
     [[nodiscard]] bool has_unread_answer() const;
     // Whether the other end of the connection has acknowledged all that was sent, or is doing so.
     [[nodiscard]] bool is_connection_alive() const;

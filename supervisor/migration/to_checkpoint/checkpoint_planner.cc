@@ -93,7 +93,8 @@ double CheckpointPlanner::ask_who_has_run(double now, bool is_urgent) {
     if (awaits_activity_) return now + kLongestRest;
     if (now < activity_asked_at_ + pause) return activity_asked_at_ + pause;
     activity_asked_at_ = now;
-    awaits_activity_ = activity_.refresh([this] {
+    awaits_activity_ = true;
+    activity_.refresh([this] {
         awaits_activity_ = false;
         ring_by(monotonic_seconds());
     });
