@@ -32,7 +32,7 @@ def command(*words: str) -> str:
         term, meaning = line.split("\n") if "\n" in line else (line[:28], line[28:])
         if not term.startswith("-h,"):
             text += entry(term.strip(), meaning.strip())
-    return text + "".join(command(*words, name) for name in re.findall(r"^  ([a-z]+) ", below, re.MULTILINE))
+    return text + "".join(command(*words, name) for name in re.findall(r"^  ([a-z][a-z-]*) ", below, re.MULTILINE))
 
 
 def keys() -> str:

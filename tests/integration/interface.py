@@ -181,7 +181,7 @@ def case_interface_of_help_and_usage(ctx):
     for flag in "--version", "-V", "version":
         script.call(flag, out=r"\Aomxsup \d+\.\d+")
     for flag in "-h", "--help", "help":
-        commands = re.findall(r"^  ([a-z]+) ", script.call(flag)[0], re.MULTILINE)
+        commands = re.findall(r"^  ([a-z][a-z-]*) ", script.call(flag)[0], re.MULTILINE)
         ctx.expect(set(commands) == set(FLAGS), f"{flag} lists {commands}, but this test knows {list(FLAGS)}")
     for command, known in FLAGS.items():
         spellings = re.findall(r"^  (-[a-z,-]+)", script.call(command, "--help")[0], re.MULTILINE)
