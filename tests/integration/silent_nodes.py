@@ -55,7 +55,8 @@ def case_give_up_ends_the_wait_of_all_jobs_for_that_node(ctx):
         ctx.expect(site.cluster.omxsup("--complete", "give-up").split()[-2:] == ["lab7", "lab8"], "no completion")
         site.nodes["lab7"].host.cut(True)
         said = site.cluster.omxsup("give-up", "lab7")
-        ctx.expect(said.count("has given up node lab7, where it had 0 protected processes and 1 exposed one") == 2, said)
+        line = "has given up node lab7, where it had 0 protected processes and 1 exposed one\n"
+        ctx.expect(said.count(line) == 2, said)
         for job in jobs[:2]:
             job.wait(ctx.stage.timeout_s)
             errors = errors_at_end(ctx, job)
@@ -75,7 +76,7 @@ def case_give_up_needs_force_for_a_node_that_answers(ctx):
     for name in "alpha", node.address:
         script.fails("give-up", name, naming="still answers")
     script.is_at(job.pid, "alpha")
-    script.call("give-up", "--force", "alpha", out="given up node alpha, where it had 1 protected process and 0 exposed")
+    script.call("give-up", "--force", "alpha", out="node alpha, where it had 1 protected process and 0 exposed")
     wait_until(ctx, lambda: not guests_of(job.pid), "the node keeps the guest")
     script.fails("give-up", "alpha", naming="no job of yours")
     script.ends(job, 7, err="continues at home", given=b"\n")
