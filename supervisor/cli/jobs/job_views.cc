@@ -71,6 +71,7 @@ std::string count_of_processes(uint64_t count) { return counted(count, "process"
 std::string state_remark(const JobRecord& job, const JobActivity& now) {
     if (job.state == kRunning) return {};
     std::vector<std::string> nodes;
+    nodes.reserve(now.silent_ms.size());
     for (const auto& [node, ms] : now.silent_ms)
         nodes.push_back(fmt::format("node {} for {}", node, as_duration(static_cast<double>(ms) / 1000)));
     return fmt::format("({}{}{}) ", job.state, nodes.empty() ? "" : ": ", fmt::join(nodes, ", "));
