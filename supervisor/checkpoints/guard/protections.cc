@@ -11,7 +11,6 @@
 #include "protocol/base/present.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/slow_io/parcel.h"
-#include "supervisor/checkpoints/effects/next_in_turn.h"
 #include "supervisor/checkpoints/families/family_stores.h"
 #include "supervisor/files/delegation/late_writes.h"
 #include "supervisor/process/open_files/kept_files.h"
@@ -155,16 +154,8 @@ void Protections::check_inputs_of(HomePid pid, size_t most) {
     if (was_current) hooks_.on_schedule_change();
 }
 
-void Protections::check_all_inputs() {
-    for (const auto pid : guests_ | std::views::keys | std::ranges::to<std::vector>())
-        check_inputs_of(pid, InputFiles::kMostFiles);
-}
-
-// This only brings a checkpoint forward in time. A rollback looks at all inputs.
-void Protections::check_some_inputs() {
-    constexpr size_t kMostGuests = 16, kMostInputs = 64;
-    for (size_t left = std::min(kMostGuests, guests_.size()); left > 0 && !guests_.empty(); left--)
-        check_inputs_of(next_in_turn(guests_, checked_to_).first, kMostInputs);
+void Protections::check_inputs(size_t most) {
+    for (const auto pid : guests_ | std::views::keys | std::ranges::to<std::vector>()) check_inputs_of(pid, most);
 }
 
 // A program that closes its output mostly exits at once, and is protected until then.

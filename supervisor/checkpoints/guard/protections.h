@@ -88,9 +88,8 @@ public:
     void note_listing(Process&, int directory);
     void note_lookup(Process&, const cache::NoteLookup&);
     [[nodiscard]] bool is_private_file(FileId id) const { return private_files_.is_watched(id); }
-    // Exposes the guests whose inputs have changed. The second looks only at a part, which takes a bounded time.
-    void check_all_inputs();
-    void check_some_inputs();
+    // Exposes the guests whose inputs have changed. It looks at up to `most` files of each.
+    void check_inputs(size_t most);
     // A guest is exposed soon if its undo log delays a close. False if that cannot be arranged.
     bool limit_delay_of_closes();
     // No more pages of its newest checkpoint will come. If some are missing, the previous one takes its place.
@@ -131,11 +130,10 @@ private:
 
     PrivateFiles private_files_;
     Alarm delayed_closes_{loop_, [this] { expose_delayed_closes(); }};
-    HomePid checked_to_;
     HolderScan scan_;
     MachineLedger ledger_;
     CheckpointBudgets budgets_;
-    std::map<HomePid, std::unique_ptr<Protection>> guests_;
+    std::unordered_map<HomePid, std::unique_ptr<Protection>> guests_;
 };
 
 }  // namespace omx

@@ -318,7 +318,7 @@ static bool runs_at_home(const DeputyProcess& p) {
 // What those use that are away, the node has to be asked.
 void ControlServer::tell_all(uint64_t client, bool with_protection) {
     if (with_protection) protections_.expose_intruded();
-    if (with_protection) protections_.check_all_inputs();
+    if (with_protection) protections_.check_inputs(InputFiles::kMostFiles);
     for (auto& [pid, p] : table_.processes())
         if (with_protection) control_.send(client, FrameType::checkpoint, checkpoint::StatusFrame{protections_.status_of(*p)});
     for (auto& said : residents_.all()) tell_one(client, std::move(said), std::nullopt);
