@@ -1,5 +1,7 @@
 """Balanced jobs on a home whose cgroup has too little memory for them."""
 import contextlib
+import os
+import pathlib
 import signal
 import subprocess
 
@@ -94,6 +96,32 @@ def case_a_node_that_stops_passes_on_what_does_not_fit_at_home(ctx):
         site.await_place(small, ["home"])
         big.expect_whole(250)
         small.expect_whole(0)
+
+
+def case_a_guest_that_does_not_fit_at_home_starts_programs_while_its_node_stops(ctx):
+    """The child of `system` runs in its parent's memory at first."""
+    caller = """import os, sys
+print(flush=True)
+input()
+memory = bytearray(b"x") * (250 << 20)
+print(flush=True)
+statuses = set()
+while not os.path.exists("stop"):
+    statuses.add(os.system("echo"))
+print(statuses, file=sys.stderr)"""
+    with tight_home(ctx, 200, there=()) as site:
+        job = site.cluster.start(ctx.stage.omxsup, "run", "--", "/usr/bin/python3", "-Sc", caller)
+        holders.read_line(job.stdout.fileno())
+        site.cluster.omxsup("migrate", job.pid, "there")
+        os.write(job.stdin.fileno(), b"\n")
+        holders.read_line(job.stdout.fileno())
+        os.kill(site.nodes["there"].pid, signal.SIGTERM)
+        said = b""
+        while b"can't come home" not in said and (line := holders.read_line(job.stderr.fileno())):
+            said += line
+        pathlib.Path(ctx.stage.work, "stop").touch()
+        said += job.communicate(timeout=ctx.stage.timeout_s)[1]
+        ctx.expect(job.returncode == 0 and said.endswith(b"{0}\n"), f"status {job.returncode} after {said!r}")
 
 
 def case_a_guest_that_outgrows_its_node_goes_to_another(ctx):

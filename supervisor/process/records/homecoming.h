@@ -103,7 +103,7 @@ struct Homecoming {
         if (is_recovery) return false;
         if (is_relay() || is_checkpoint()) return true;
         auto with_others = [](auto& g) { return g.kind == RegionKind::shared_anonymous; };
-        return !dies.value && call.empty() && !borrowed && (!image || std::ranges::none_of(image->regions, with_others));
+        return !dies.value && call.empty() && (!image || std::ranges::none_of(image->regions, with_others));
     }
     bool is_relay() const { return state.kind() == MigrationKind::relay; }
     bool is_checkpoint() const { return state.kind() == MigrationKind::checkpoint; }
