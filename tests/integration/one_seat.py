@@ -78,7 +78,11 @@ def case_removing_a_member_tells_of_its_guests_or_drains_it(ctx):
     other = Member(ctx.stage, "other").join(head)
     await_value(head.usable_nodes, lambda names: other.name in names, "the third node")
     job = echo_on(ctx, head, "other")
-    ctx.expect("which ends 1 guest there" in head.omxsup("cluster", "remove", "other"), "the guest is not mentioned")
+    status, _, err = head.call("cluster", "remove", "other")
+    ctx.expect(status == 125 and all(words in err for words in ("ends 1 guest on other", "--drain", "--force"))
+               and other.name in head.usable_nodes(), f"without a terminal: {status} {err!r}")
+    removed = head.omxsup("cluster", "remove", "--force", "other")
+    ctx.expect("which ends 1 guest there" in removed, "the guest is not mentioned")
     ctx.expect(job.wait(ctx.stage.timeout_s) == 125, "the guest of a removed node goes on")
     job.communicate()
 

@@ -168,7 +168,7 @@ def case_a_removed_member_gets_nothing(ctx):
     on_bad, _ = start_echo(ctx, there.words("run", "--on", bad.node.address))
     from_bad, _ = start_echo(ctx, bad.words("run", "--on", there.node.address))
     ctx.expect("no member is called" in here.call("cluster", "remove", "nobody")[2], "an unknown name is removed")
-    here.omxsup("cluster", "remove", "BAD")
+    here.omxsup("cluster", "remove", "--force", "BAD")
     for job, why in (on_bad, b"removed from the cluster"), (from_bad, b"lost the link"):
         job.wait(ctx.stage.timeout_s)
         ctx.expect(job.returncode == 125 and why in job.stderr.read(), f"{why}: the job goes on")

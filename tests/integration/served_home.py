@@ -104,7 +104,7 @@ def case_a_served_revocation_ends_a_link(ctx):
         job = home.script.start("run", "--on", bad.node.address, "sh", "-c", "echo ready; read line",
                                 env=home.environment)
         home.script.says(job, "ready")
-        home.script.call("cluster", "remove", "bad", env=home.environment)
+        home.script.call("cluster", "remove", "--force", "bad", env=home.environment)
         job.wait(ctx.stage.timeout_s)
         home.script.ends(job, 125, err="removed from the cluster")
 
@@ -127,7 +127,7 @@ def case_a_node_goes_on_while_its_home_directory_hangs(ctx):
             expect_echo(ctx, job, b"damaged")
             wait_until(ctx, lambda: len(tap.connections) > connections, "the damaged connection is still used")
             expect_echo(ctx, job, b"over a new connection")
-            here.omxsup("cluster", "remove", "bad")
+            here.omxsup("cluster", "remove", "--force", "bad")
             wait_until(ctx, lambda: from_bad.poll() == 125, "the removed member's job goes on")
             expect_refusal(ctx, bad, there.node.address, "has been removed")
             expect_job(ctx, here, there.node.address)

@@ -99,7 +99,7 @@ def case_users_share_a_system_service_and_nothing_else(ctx):
         job, _ = start_echo(ctx, here, SECOND, there.address)
         processes.kill_all(pid for pid in processes.descendants(there.pid) if processes.name_of(pid) == "omxsup-gate")
         await_value(lambda: there.call(FIRST, "omxsup", "run", "--on", here.address, "true")[0], (0).__eq__, "a gate")
-        here.omxsup(ROOT, "cluster", "remove", "--system", "there")
+        here.omxsup(ROOT, "cluster", "remove", "--system", "--force", "there")
         ctx.expect(job.wait(ctx.stage.timeout_s) == 125 and b"removed" in job.communicate()[1], "the job goes on")
         for machine, other in (here, there), (there, here):
             _, _, err = machine.call(FIRST, "omxsup", "run", "--on", other.address, "true")

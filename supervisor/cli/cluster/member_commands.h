@@ -36,6 +36,10 @@ Status bring_processes_home(bool is_silent);
 // Works on all members at once, and says which of them take long.
 void for_each_member(const std::vector<Admission>&, const std::function<void(size_t)>& work);
 
+// Asks before a change that has this effect, unless --force is given. Without a terminal it refuses.
+Status confirm_change(const ClusterOptions&, const std::string& effect, const std::string& question,
+                      const std::string& if_declined);
+
 void say_now(const std::string& line);
 // It leaves out a line that repeats the one before.
 OnProgress progress_of(const std::string& machine);

@@ -56,21 +56,22 @@ Status remove_member(const KeyStore& store, const ClusterOptions& o) {
     auto member = OMX_VALUE(admin.find(o.machines.at(0)));
     if (admin.is_this_machine(member))
         return fail("that is this machine, which has the cluster key; see `omxsup cluster leave`");
-    bool asks = !o.force && can_ask();
     // The service's account may steer no user's processes.
     if (o.drain && o.system) {
         print_to_stderr(
             "omxsup: processes that users of {} have on other nodes end, unless root runs `omxsup ctl bring` there "
             "first\n",
             member.name);
-        if (asks && !is_confirmed("Drain and remove it now?")) return fail(member.name + " stays a member");
+        if (!o.force && can_ask() && !is_confirmed("Drain and remove it now?"))
+            return fail(member.name + " stays a member");
     }
     if (o.drain) OMX_TRY(drain_member(admin, member));
     auto guests = guests_on(admin, member);
-    if (guests > 0 && asks &&
-        !is_confirmed(fmt::format("this ends {} on {}, which --drain would save. Remove it now?",
-                                  counted(guests, "guest"), member.name)))
-        return fail(member.name + " stays a member");
+    if (guests > 0) {
+        auto effect =
+            fmt::format("this ends {} on {}, which --drain would save", counted(guests, "guest"), member.name);
+        OMX_TRY(confirm_change(o, effect, "Remove it now?", member.name + " stays a member"));
+    }
     OMX_TRY(store.add_revocations(std::array{admin.revoke(member)}));
     fmt::print("Removed {} with key {}{}. {}\n", member.name, fingerprint(member.member),
                guests > 0 ? ", which ends " + counted(guests, "guest") + " there" : "",

@@ -96,12 +96,8 @@ private:
 Status confirm_destruction(size_t members, const ClusterOptions& o) {
     auto effect = fmt::format("this stops the nodes of {} and deletes all keys, the cluster key included",
                               counted(members, "member"));
-    if (o.force) return {};
-    if (!can_ask()) return fail(effect + "; there is no terminal to ask on, so add --force");
     const char* guests = o.end_guests ? "Guests that cannot leave are ended" : "Guests go home first";
-    return is_confirmed(fmt::format("{}. {}. Destroy the cluster?", effect, guests))
-               ? Status()
-               : fail("the cluster is left as it is");
+    return confirm_change(o, effect, fmt::format("{}. Destroy the cluster?", guests), "the cluster is left as it is");
 }
 
 }  // namespace
