@@ -41,7 +41,8 @@ omxsup give-up far
 # EXIT STATUS
 
 *run* has the status of its command, or 126 or 127 if that cannot be executed or
-found. 125 means that omxsup failed or refused, and one line says why. *doctor*
+found. 125 means that omxsup failed or refused, or that the job has lost a
+process with its node and was cancelled (see *--lost*). A line says why. *doctor*
 and *policy check* exit with 1 if they find a fault.
 
 # ENVIRONMENT

@@ -39,8 +39,9 @@ constexpr PolicyKey kKeys[] = {
     {program, "max-processes-away", count, "16", "At most so many of them are away at once.", 0, kMostTasks},
     {program, "max-memory-away", size, R"("64G")", "Those that are away have at most so much memory together."},
     {program, "lost", choice, R"("kill")",
-     "If one is lost with its node, it exits with status 125 (the default), dies of SIGKILL, or ends its whole job.", 0,
-     0, "exit, kill, job"},
+     "If one is lost with its node, its job is cancelled (the default), it alone exits with status 125, it alone dies "
+     "of SIGKILL, or its whole job does.",
+     0, 0, "cancel, exit, kill, job"},
     {program, "recover", choice, R"("off")", "The same as at the top, for these programs only.", 0, 0,
      "auto, repeat, always, off"},
     {program, "deny-paths", paths, R"(["~/.ssh"])",

@@ -46,11 +46,6 @@ std::vector<const PolicySetting*> settings_for(const PolicyFile& layer, const Pr
     return settings;
 }
 
-WhenLost when_lost_named(std::string_view word) {
-    if (word == "job") return WhenLost::job;
-    return word == "kill" ? WhenLost::kill : WhenLost::exit;
-}
-
 void apply(const PolicySetting& setting, uint32_t uid, ProgramRules& rules) {
     const auto& key = setting.key;
     auto& placement = rules.placement;
@@ -85,6 +80,12 @@ std::string host_of(std::string_view address) {
 }
 
 }  // namespace
+
+WhenLost when_lost_named(std::string_view word) {
+    if (word == "exit") return WhenLost::exit;
+    if (word == "kill") return WhenLost::kill;
+    return word == "job" ? WhenLost::job : WhenLost::cancel;
+}
 
 uint64_t Confinement::fingerprint() const {
     if (paths.empty() && !denies_network && !denies_exec) return 0;

@@ -20,12 +20,13 @@ struct Confinement {
     [[nodiscard]] uint64_t fingerprint() const;
 };
 
-enum class WhenLost : uint8_t { exit, kill, job };
+enum class WhenLost : uint8_t { cancel, exit, kill, job };
+WhenLost when_lost_named(std::string_view word);
 
 struct ProgramRules {
     PlacementRules placement;
     Confinement confinement;
-    WhenLost when_lost = WhenLost::exit;
+    WhenLost when_lost = WhenLost::cancel;
     RecoverMode recover = RecoverMode::unset;
     bool forbids_checkpoints = false;           // The administrator's "off" cannot be overridden.
     std::optional<bool> is_wide;                // Empty: as its parent is.

@@ -14,7 +14,7 @@ from harness import processes
 from .frozen_mount import FrozenMount
 from .jobs import FIRST, NODES, OUTSIDER
 from .obstacles import names_an_obstacle, true_obstacle
-from .waiting import AllowedLoss, Fault, await_true
+from .waiting import PATIENCE_S, AllowedLoss, Fault, await_true
 
 EVENTS = {}
 
@@ -235,7 +235,8 @@ def thaw(play):
 def strike(play, node, blow):
     """Returns when each guest of that node runs elsewhere.
 
-    Only one that was not shown as protected may be lost, or one whose input has changed after it was read.
+    Only one that was not shown as protected may be lost, or one whose input has changed after it was read. The job
+    must then end with status 125.
     """
     shown = {actor: row for actor, row in rows_of(play).items() if row["place"] == node}
     play.last_kill = time.monotonic()
@@ -249,13 +250,18 @@ def strike(play, node, blow):
     def is_gone(actor):
         return actor.has_ended() or not processes.tracer_of(actor.pid)
     await_true(is_over, f"the guests of {node} to be recovered or lost", 0.05)
-    lost = [actor for actor in shown if actor.has_ended()]
-    play.reached["event: recovery"] += len(shown) - len(lost)
-    for actor in lost:
-        line = re.search(rf".*process {actor.pid} \(.*\) is lost.*", play.errors.read_text())
-        if not line:
-            raise Fault("silent loss", f"{actor.name} has ended without a line: {play.errors.read_text()}")
+    ended = [actor for actor in shown if actor.has_ended()]
+    play.reached["event: recovery"] += len(shown) - len(ended)
+    said = play.errors.read_text()
+    lost = {actor: line for actor in shown if (line := re.search(rf".*process {actor.pid} \(.*\) is lost.*", said))}
+    if ended and not lost:
+        raise Fault("silent loss", f"{ended[0].name} has ended without a line: {said}")
+    for actor, line in lost.items():
         if shown[actor]["protection"] not in ("exposed", "off") and actor not in play.readers_of_changed_input:
             raise Fault("loss", f"{actor.name} was shown as {shown[actor]['protection']}, but: {line[0]}")
-    if lost:
-        raise AllowedLoss()
+    if not lost:
+        return
+    await_true(lambda: all(actor.has_ended() for actor in play.members()), "the job to be cancelled", 0.05)
+    if (status := play.processes[FIRST].wait(PATIENCE_S)) != 125:
+        raise Fault("quiet loss", f"the job has ended with status {status}")
+    raise AllowedLoss()

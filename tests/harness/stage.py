@@ -278,13 +278,13 @@ class Stage:
                 raise TimedOut(f"{e}\n{self._autopsy(process, b'', b'')}") from None
 
     def _await_end_or_loss(self, process, err):
-        """The rest of a job may wait for ever for a process that is lost."""
+        """A job that has lost a process has to end by itself. One that has repeated output may wait for ever."""
         end, has_ended = time.monotonic() + self.timeout_s, False
         while not has_ended and time.monotonic() < end:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 has_ended = process.wait(0.05) is not None
             said = os.pread(err.fileno(), 1 << 20, 0)
-            if killer.LOSS_OF_AN_EXPOSED_PROCESS in said or killer.REPEATED_OUTPUT in said:
+            if (has_ended and killer.LOSS_OF_AN_EXPOSED_PROCESS in said) or killer.REPEATED_OUTPUT in said:
                 with contextlib.suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait(self.timeout_s)

@@ -177,7 +177,7 @@ def case_a_job_that_cannot_be_saved_says_so_and_gets_its_signal(ctx):
 
 def case_the_line_about_a_lost_process_names_the_last_save(ctx):
     saves = Saves(ctx)
-    job = saving_job(saves, "child = os.fork() or signal.pause()", "--grace=0", "--save-every=2s")
+    job = saving_job(saves, "child = os.fork() or signal.pause()", "--grace=0", "--save-every=2s", "--lost=exit")
     child = int(saves.ask(job, "child"))
     saves.call("migrate", job.pid, "home")
     await_value(lambda: header_of(saves), bool, "a save")

@@ -21,7 +21,7 @@ POLICY_V1 = os.path.join(os.path.dirname(__file__), "..", "samples", "policy-v1.
 
 FLAGS = {
     "run": "--on --to --local-node --home --stats --trace --limit --grace --insecure --allow-richer-cpus "
-           "--lock --nodes --cpu-bound --io-bound --wide --summary --timeline --recover --memory --name "
+           "--lock --nodes --cpu-bound --io-bound --wide --summary --timeline --recover --lost --memory --name "
            "--save-to --save-every --save-secrets",
     "node": "--listen --name --low-latency --insecure --all-cpus --cache-bytes --lazy-above --lazy-bytes "
             "--join --discover --export --cpus --max-jobs --max-jobs-per-user --token --system "
@@ -30,7 +30,7 @@ FLAGS = {
     "cluster": "",
     "nodes": "--json --cpus --allow-richer-cpus",
     "why": "--json",
-    "attach": "--to --on --local-node --family --grace --insecure --allow-richer-cpus --recover --name",
+    "attach": "--to --on --local-node --family --grace --insecure --allow-richer-cpus --recover --lost --name",
     "doctor": "--json",
     "syscalls": "--json --markdown",
     "ps": "--json -l --long --guests --node --all --system",
@@ -49,7 +49,7 @@ FLAGS = {
     "give-up": "--force",
     "save": "--exit --save-secrets",
     "restore": "--truncate-outputs --accept --info --json --name --on --to --local-node --home --nodes --recover "
-               "--save-to --save-every --save-secrets --no-save --grace --allow-richer-cpus --insecure",
+               "--lost --save-to --save-every --save-secrets --no-save --grace --allow-richer-cpus --insecure",
 }
 CLUSTER_FLAGS = {
     "init": "--name --listen --no-start", "add": "--restart --force --submit-only", "upgrade": "", "start": "",

@@ -18,7 +18,7 @@ from served_home import ServedHome
 from task_queue import await_start, await_wait, start_large
 from ushering import tight_home
 
-JOB = (typed(str, "id name command user home state") | typed(list, "places machines summary")
+JOB = (typed(str, "id name command user home state") | typed(list, "places machines summary losses")
        | typed(int, "pid started_ms elapsed_ms running waiting exposed exposed_cpu_ms cpu_ms peak_bytes recovered lost "
                     "machine_count") | {"cpus": float, "partial": bool})
 SAMPLE = pathlib.Path(__file__).parents[1] / "samples/job-v1"

@@ -152,7 +152,8 @@ def case_terminal_is_told_of_a_silent_node_and_its_keys_work(ctx):
 def case_each_lost_process_is_named(ctx):
     here, there = keyed_pair(ctx)
     script = 'for n in 1 2; do "$@" "task\t$n" <&0 2>errors-$n & done; for p in $(jobs -p); do wait $p; echo $?; done'
-    job = ctx.start(here.words("run", "--grace=0", "--recover=off", "bash", "-c", script, "bash", *PYTHON, WAITS))
+    job = ctx.start(here.words("run", "--grace=0", "--recover=off", "--lost=exit", "bash", "-c", script, "bash",
+                               *PYTHON, WAITS))
     pids = [pid_from(ctx, job) for _ in range(2)]
     for pid in pids:
         here.omxsup("migrate", pid, "there")

@@ -41,10 +41,10 @@ class AtEvent(Plan):
 class TwoNodes:
     """A job on alpha that has a supervisor for beta too, because a child of it waits there."""
 
-    def __init__(self, ctx, *options):
+    def __init__(self, ctx, *options, lost="cancel"):
         self.ctx, self.script = ctx, Script(ctx)
         self.alpha, self.beta = (ctx.stage.node(options, name=name) for name in ("alpha", "beta"))
-        self.job = Evaluator(self.script, "--on", self.alpha.address, "--grace=1")
+        self.job = Evaluator(self.script, "--on", self.alpha.address, "--grace=1", f"--lost={lost}")
         self.children = []
         self.relay(self.fork(), self.beta)
         self.target = tracer_of(self.children[0])
@@ -121,7 +121,7 @@ def case_a_stalled_next_node_holds_up_only_the_process_that_moves(ctx):
 def case_a_deputy_is_taken_back_if_its_next_supervisor_dies(ctx):
     with ctx.stage.with_hold_points():
         plan = ctx.stage.holds.plan = AtEvent("process:handing_over")
-        site = TwoNodes(ctx)
+        site = TwoNodes(ctx, lost="exit")  # The child on beta is lost.
         source = tracer_of(site.job.pid)
         plan.action = lambda _: os.kill(site.target, signal.SIGKILL)
         refusal = site.try_relay(site.job.pid, site.beta)

@@ -23,7 +23,7 @@ end_of_input.poll()
 """
 # A process that is not dumpable gets no checkpoint.
 WORKS_EXPOSED = "os.read(0, 1); ctypes.CDLL(None).prctl(4, 0)\nwhile time.process_time() < 0.4: sum(range(99999))"
-ADVICE = b'the policy lost = "job" ends'
+ADVICE = b"--lost=cancel ends"
 
 
 def next_line(ctx, stream):
@@ -82,10 +82,10 @@ def case_a_loss_ends_the_whole_job_if_the_policy_says_so(ctx):
                        f"the job says {said!r}")
 
 
-def case_the_line_of_a_loss_names_the_policy_if_others_may_wait(ctx):
+def case_the_line_of_a_loss_names_the_option_if_others_may_wait(ctx):
     with mortal_cluster(ctx, lab7=()) as site:
-        pool, _ = start_pool(ctx, site, ["lab7"], "--recover=off")
-        lone = start_guest(ctx, site, "--grace=0", "--recover=off")
+        pool, _ = start_pool(ctx, site, ["lab7"], "--recover=off", "--lost=exit")
+        lone = start_guest(ctx, site, "--grace=0", "--recover=off", "--lost=exit")
         site.nodes["lab7"].kill()
         for job, status in (pool, 0), (lone, 125):
             said = next_line(ctx, job.stderr) + errors_at_end(ctx, job)

@@ -67,7 +67,8 @@ def case_a_node_that_fails_takes_only_its_own_processes(ctx):
     """The shell is on one node, what it starts on the other one, as soon as that one has taken the job."""
     nodes = small_nodes(ctx, 2)
     job = "while read go; do $0 compute & wait $!; echo $?; done"
-    process = ctx.start([ctx.stage.omxsup, "run", "--spread", on(nodes), "--", "sh", "-c", job, ctx.guest("outsider")])
+    run = [ctx.stage.omxsup, "run", "--spread", "--lost=exit", on(nodes)]
+    process = ctx.start([*run, "--", "sh", "-c", job, ctx.guest("outsider")])
     for _ in range(100):
         process.stdin.write(b"go\n")
         process.stdin.flush()

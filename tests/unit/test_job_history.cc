@@ -14,8 +14,8 @@ using namespace omx;
 
 namespace {
 
-std::string sample_record() {
-    std::ifstream file(sample_path("job-v1"));
+std::string sample_record(const char* name = "job-v1") {
+    std::ifstream file(sample_path(name));
     return {std::istreambuf_iterator<char>(file), {}};
 }
 
@@ -32,6 +32,23 @@ TEST_CASE("jobs: version 1 of the record is read whole, and written as it was") 
     for (char c : text) edited += c == '\n' ? "\r\nlater-key 1\r\n" : std::string(1, c);
     CHECK(format_job_record(parse_job_record(edited).value()) == text);
     for (size_t size = 0; size < text.size() - 1; size++) CHECK_FALSE(parse_job_record(text.substr(0, size)));
+}
+
+TEST_CASE("jobs: a record names its losses") {
+    auto text = sample_record("job-v1-losses");
+    auto job = parse_job_record(text).value();
+    CHECK(job.losses ==
+          std::vector<LostProcess>{{HomePid(4712), "lab 2", "./simulate 7"}, {HomePid(4720), "lab3", "cc1"}});
+    CHECK(describe_losses(job.losses, job.lost).back() == "other lost processes: 1");
+    CHECK(format_job_record(job) == text);
+}
+
+TEST_CASE("jobs: the record of a job with a thousand losses fits its limit, and counts them all") {
+    JobTally tally;
+    for (int pid = 1; pid <= 1000; pid++) tally.add_loss({HomePid(pid), std::string(250, 'n'), std::string(900, 'c')});
+    auto text = format_job_record(JobRecord::of(JobIdentity::create("", "make", HomePid(7)), tally));
+    CHECK(text.size() <= JobRecord::kMaxFileBytes);
+    CHECK(parse_job_record(text).value().lost == 1000);
 }
 
 TEST_CASE("jobs: no view shows a control of direction, which a supervisor of 0.4.0 may send") {

@@ -1,5 +1,6 @@
 #include "supervisor/base/counters/job_tally.h"
 
+#include <fmt/format.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -32,6 +33,16 @@ uint64_t KnownProcess::age_ms() const {
     return (std::max(ticks_since_boot(), started) - started) * 1000 / static_cast<uint64_t>(sysconf(_SC_CLK_TCK));
 }
 
+std::vector<std::string> describe_losses(const std::vector<LostProcess>& losses, uint64_t count) {
+    std::vector<std::string> lines;
+    lines.reserve(losses.size() + 1);
+    for (const auto& [pid, node, command] : losses)
+        lines.push_back(fmt::format("process {} ({}) was lost on {}", pid.value, command, node));
+    if (!losses.empty() && count > losses.size())
+        lines.push_back(fmt::format("other lost processes: {}", count - losses.size()));
+    return lines;
+}
+
 bool JobTally::add(const JobEvent& event) {
     using enum JobEvent::Kind;
     switch (event.kind) {
@@ -43,8 +54,6 @@ bool JobTally::add(const JobEvent& event) {
             return std::exchange(peak_kib_, std::max(peak_kib_, event.value)) < event.value;
         case recovered:
             return recovered_++, true;
-        case lost:
-            return lost_++, true;
         case cancelled:
             return !std::exchange(is_cancelled_, true);
         case killed:
@@ -60,6 +69,11 @@ bool JobTally::add(const JobEvent& event) {
             return remember(detached_, event.process);
     }
     return false;
+}
+
+void JobTally::add_loss(const LostProcess& process) {
+    lost_++;
+    if (losses_.size() < kMaxLosses) losses_.push_back(process);
 }
 
 bool JobTally::remember(std::vector<KnownProcess>& list, const KnownProcess& process) {

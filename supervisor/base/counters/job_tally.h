@@ -25,7 +25,6 @@ struct JobEvent {
         command_ended,  // The value is its wait status.
         peak_memory,    // The value is in KiB.
         recovered,
-        lost,
         cancelled,
         killed,    // It is cancelled, and each process that a supervisor has or gets is to be killed.
         untraced,  // The process goes on without a supervisor, and is still the job's.
@@ -37,17 +36,29 @@ struct JobEvent {
     KnownProcess process{};
 };
 
+struct LostProcess {
+    HomePid pid;
+    std::string node, command;
+    bool operator==(const LostProcess&) const = default;
+};
+
+// A sentence for each of these, and one for the rest of `count` losses.
+std::vector<std::string> describe_losses(const std::vector<LostProcess>&, uint64_t count);
+
 class JobTally {
 public:
-    static constexpr size_t kMaxProcesses = 1 << 16;
+    static constexpr size_t kMaxProcesses = 1 << 16, kMaxLosses = 100;
 
     // Returns false if that is no news.
     bool add(const JobEvent&);
+    void add_loss(const LostProcess&);
 
     [[nodiscard]] std::optional<int> wait_status() const { return has_status_ ? std::optional(status_) : std::nullopt; }
     [[nodiscard]] uint64_t peak_bytes() const { return peak_kib_ << 10; }
     [[nodiscard]] uint64_t recovered() const { return recovered_; }
     [[nodiscard]] uint64_t lost() const { return lost_; }
+    // The first kMaxLosses. They are not encoded.
+    [[nodiscard]] const std::vector<LostProcess>& losses() const { return losses_; }
     [[nodiscard]] bool is_cancelled() const { return is_cancelled_; }
     [[nodiscard]] bool is_killed() const { return is_killed_; }
     [[nodiscard]] bool is_saved() const { return is_saved_; }
@@ -66,6 +77,7 @@ private:
     int32_t status_ = 0;
     uint64_t peak_kib_ = 0, recovered_ = 0, lost_ = 0;
     std::vector<KnownProcess> untraced_, detached_;
+    std::vector<LostProcess> losses_;
     size_t next_sweep_ = 0;
 };
 

@@ -8,8 +8,13 @@ struct CallWatch {
     bool for_usage = false;        // See supervisor/lifecycle/tasks/usage_watch.h.
     uint16_t calls_for_ring = 0;   // That are still to be watched. See supervisor/lifecycle/exec/libuv_rings.h.
     uint16_t calls_for_texts = 0;  // Likewise. See HomeProcfs::follow_reader.
+    // Of the command of a job that has lost a process. See supervisor/forwarding/signals/forced_exit.h.
+    bool forces_exit = false;
+    bool delays_exit = false;  // It stays in its exit stop while other processes clean up.
+    bool exits_at_next_stop = false;
 
-    [[nodiscard]] bool is_on() const { return for_usage || calls_for_ring > 0 || calls_for_texts > 0; }
+    [[nodiscard]] bool needs_every_call() const { return calls_for_ring > 0 || calls_for_texts > 0 || forces_exit; }
+    [[nodiscard]] bool is_on() const { return for_usage || needs_every_call(); }
 };
 
 }  // namespace omx

@@ -5,6 +5,7 @@
 #include <string>
 
 #include "policy/rules/policy.h"
+#include "policy/rules/program_rules.h"
 #include "protocol/transport/link.h"
 #include "supervisor/base/options/steering.h"
 
@@ -37,7 +38,8 @@ struct JobOptions {
     std::string link = "auto";   // How the event loop waits: auto, io_uring or epoll.
     std::string lanes = "auto";  // For the embedded node.
     unsigned patience_s = kPatienceSeconds;
-    unsigned grace_s = 60;  // How long a broken link is reconnected. 0: never.
+    unsigned grace_s = 60;              // How long a broken link is reconnected. 0: never.
+    std::optional<WhenLost> when_lost;  // By --lost. Empty: the policy decides.
     bool allows_richer_cpus = false;
     bool spread = false;   // For tests: each program goes to the next node.
     bool no_room = false;  // For tests: a process that is asked home finds no room there.

@@ -13,6 +13,9 @@ namespace omx {
 
 constexpr size_t kMostNodes = 256;  // of a job
 
+// When a job is cancelled, SIGKILL follows SIGTERM after this time.
+constexpr unsigned kDefaultKillAfterS = 10;
+
 // What a command starts a job with. An option that must outlast a move belongs in JobOptions.
 struct RunOptions : JobOptions {
     enum class Where { on, local_node, home };  // a supervisor for `home` has no node

@@ -6,9 +6,11 @@
 #include "loader/os/task_status.h"
 #include "protocol/base/clocks.h"
 #include "protocol/base/stderr.h"
-#include "supervisor/cli/jobs/job_processes.h"
+#include "supervisor/cli/jobs/running_jobs.h"
 #include "supervisor/cli/run/commands.h"
 #include "supervisor/job/history/job_history.h"
+#include "supervisor/links/control/control_socket.h"
+#include "supervisor/links/control/job_processes.h"
 
 namespace omx {
 namespace {
@@ -17,7 +19,7 @@ namespace {
 class Cancellation {
 public:
     Cancellation(std::vector<RunningJob> jobs, uint64_t asked) : jobs_(std::move(jobs)) {
-        for (const auto& job : jobs_) processes_.add(job, asked);
+        for (const auto& job : jobs_) add_processes(job, asked);
     }
 
     void tell_supervisors(JobRequest request) {
@@ -57,6 +59,20 @@ public:
     }
 
 private:
+    // The listing has begun at `asked`. A process that has started since then may only have inherited a listed pid.
+    void add_processes(const RunningJob& job, uint64_t asked) {
+        for (const auto& supervisor : job.supervisors)
+            for (const auto& process : supervisor.job.tally.detached()) processes_.spare(process);
+        for (const auto& supervisor : job.supervisors)
+            for (const auto& process : supervisor.job.tally.untraced())
+                if (may_speak_for(supervisor.user, process.pid)) processes_.add_unless_spared(process);
+        for (const auto& [pid, row] : job.processes) {
+            auto process = KnownProcess::of(pid);
+            if (process && (process->started < asked || TaskStatus(pid).pid("TracerPid").value == row.supervisor))
+                processes_.add(*process);
+        }
+    }
+
     [[nodiscard]] std::string why_left(const KnownProcess& process) const {
         if (refusing_.contains(process.pid)) return "it belongs to another user now; end it as that user or as root";
         auto tracer = static_cast<pid_t>(TaskStatus(process.pid).number("TracerPid").value_or(0));
@@ -65,9 +81,7 @@ private:
 
     void send_once(const KnownProcess& process, int signal) {
         if (!signalled_.emplace(process.pid, process.started).second) return;
-        if (signal_process(process, signal) == EPERM) refusing_.insert(process.pid);
-        // A stopped process would take SIGTERM only when it is continued.
-        if (signal != SIGKILL && std::tolower(TaskStatus(process.pid).state()) == 't') signal_process(process, SIGCONT);
+        if (signal_to_end(process, signal) == EPERM) refusing_.insert(process.pid);
     }
 
     void await_with_notice(const KnownProcess& process, int signal, double deadline) {
@@ -88,7 +102,8 @@ private:
             auto same = std::ranges::find_if(
                 jobs_, [&](auto& ours) { return ours.uid == job.uid && ours.identity.id == job.identity.id; });
             if (same == jobs_.end()) continue;
-            processes_.add(*same = std::move(job), asked);
+            *same = std::move(job);
+            add_processes(*same, asked);
             for (const auto& supervisor : same->supervisors)
                 for (const auto& placed : supervisor.processes) is_listed |= placed.pid.value != getpid();
         }

@@ -145,6 +145,7 @@ std::string job_in_full(const ShownJob& shown) {
     }
     add("Peak memory", as_memory(job.peak_bytes) + " in one process");
     add("Failures", fmt::format("{} recovered, {} lost", count_of_processes(job.recovered), job.lost));
+    for (const auto& line : describe_losses(job.losses, job.lost)) add("", line);
     for (const auto& line : job.summary) add(&line == job.summary.data() ? "Summary" : "", line);
     if (job.is_partial) add("", "these figures leave out what has run untraced");
     return text;
@@ -157,6 +158,9 @@ Json json_of(const ShownJob& shown) {
     auto as_text = [](const std::string& text) { return Json(text); };
     auto machine = [](auto& each) { return Json::object({{"name", each.name}, {"cpu_ms", each.cpu_ms}}); };
     auto silent_node = [](auto& each) { return Json::object({{"name", each.first}, {"silent_ms", each.second}}); };
+    auto loss = [](const LostProcess& each) {
+        return Json::object({{"pid", each.pid.value}, {"node", each.node}, {"command", each.command}});
+    };
     return Json::object({{"id", job.identity.id},
                          {"name", job.identity.name},
                          {"command", job.identity.command},
@@ -180,6 +184,7 @@ Json json_of(const ShownJob& shown) {
                          {"peak_bytes", job.peak_bytes},
                          {"recovered", job.recovered},
                          {"lost", job.lost},
+                         {"losses", Json::array(job.losses, loss)},
                          {"partial", job.is_partial},
                          {"machine_count", job.machine_count},
                          {"machines", Json::array(job.machines, machine)},

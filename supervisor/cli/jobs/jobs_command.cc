@@ -8,13 +8,13 @@
 #include "policy/files/policy_files.h"
 #include "protocol/base/clocks.h"
 #include "protocol/base/stderr.h"
-#include "supervisor/cli/jobs/job_processes.h"
 #include "supervisor/cli/jobs/job_views.h"
 #include "supervisor/cli/jobs/running_jobs.h"
 #include "supervisor/cli/run/commands.h"
 #include "supervisor/job/history/job_account.h"
 #include "supervisor/job/history/job_history.h"
 #include "supervisor/job/summary/job_summary.h"
+#include "supervisor/links/control/job_processes.h"
 
 namespace omx {
 namespace {

@@ -102,6 +102,12 @@ void add_recover_option(CLI::App& app, RecoverMode& mode) {
         ->transform(CLI::IsMember({"auto", "always", "repeat", "off"}, CLI::ignore_case).description(""))->type_name("MODE");
 }
 
+void add_lost_option(CLI::App& app, std::optional<WhenLost>& rule) {
+    app.add_option_function<std::string>("--lost", [&rule](const std::string& word) { rule = when_lost_named(word); },
+                                         "If a process is lost: cancel (end the job with 125), exit or kill (only it ends), or job (kill all)")
+        ->transform(CLI::IsMember({"cancel", "exit", "kill", "job"}, CLI::ignore_case).description(""))->type_name("RULE");
+}
+
 void add_grace_option(CLI::App& app, unsigned& seconds) {
     add_time_option(app, "--grace", seconds, "Try for so long to reconnect a broken link (60s); 0: not at all");
 }
@@ -174,6 +180,7 @@ void add_run(CLI::App* run, Parsed& p) {
     auto cpu = run->add_flag_callback("--cpu-bound", [&] { steering.bound = Bound::cpu; }, "Tell the balancer that it will mostly compute");
     run->add_flag_callback("--io-bound", [&] { steering.bound = Bound::io; }, "Tell the balancer that it will mostly do I/O")->excludes(cpu);
     add_recover_option(*run, steering.recover);
+    add_lost_option(*run, p.run.when_lost);
     auto [save_to, save_every] = add_save_options(*run, p.run.saves);
     save_every->needs(save_to);
     run->get_option("--save-secrets")->needs(save_to);
@@ -201,6 +208,7 @@ void add_attach(CLI::App* attach, Parsed& p) {
     add_name_option(*attach, o.job.name);
     attach->add_flag("--family", o.family, "And all its descendants");
     add_recover_option(*attach, o.job.rules.steering.recover);
+    add_lost_option(*attach, o.job.when_lost);
     add_grace_option(*attach, o.job.grace_s);
     add_insecure_flag(*attach, p);
     add_richer_cpus_flag(*attach, o.job.allows_richer_cpus);
@@ -327,6 +335,7 @@ void add_restore(CLI::App* restore, Parsed& p) {
     add_name_option(*restore, p.run.name);
     add_place_options(*restore, p);
     add_recover_option(*restore, p.run.rules.steering.recover);
+    add_lost_option(*restore, p.run.when_lost);
     auto [save_to, save_every] = add_save_options(*restore, p.run.saves);
     restore->add_flag("--no-save", o.stops_saving, "Do not go on saving")->excludes(save_to, save_every);
     add_grace_option(*restore, p.run.grace_s);
@@ -389,7 +398,7 @@ void add_cluster(CLI::App* cluster, Parsed& p) {
     auto remove = action("remove", Action::remove, "Revoke a member's key; processes that are on it end");
     remove->add_option("MEMBER", o.machines, "Its name or key")->required()->expected(1);
     remove->add_flag("--drain", o.drain, "First send its guests away and, without --system, bring its own processes home");
-    remove->add_flag("--force", o.force, "Do not ask before guests are ended");
+    remove->add_flag("--force", o.force, "Do not ask before guests are ended; needed without a terminal");
     auto leave = action("leave", Action::leave, "Bring your processes home, stop this machine's node and delete its keys");
     leave->add_flag("--force", o.force, "Even if the cluster key is here");
     auto destroy = action("destroy", Action::destroy, "Ask, and then stop all nodes and delete all members' keys");

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "protocol/base/result.h"
+#include "supervisor/base/options/run_options.h"
 
 namespace omx {
 
@@ -74,7 +75,7 @@ Status run_command(const JobsOptions&);
 
 struct CancelOptions {
     std::vector<std::string> jobs;
-    unsigned kill_after_s = 10;
+    unsigned kill_after_s = kDefaultKillAfterS;
 };
 Status run_command(const CancelOptions&);
 

@@ -9,10 +9,10 @@
 #include "loader/os/task_status.h"
 #include "protocol/base/clocks.h"
 #include "protocol/security/hex.h"
-#include "supervisor/cli/jobs/job_processes.h"
 #include "supervisor/job/loop/supervise.h"
 #include "supervisor/links/control/asking.h"
 #include "supervisor/links/control/handover_lock.h"
+#include "supervisor/links/control/job_processes.h"
 #include "supervisor/process/tracing/seizing.h"
 #include "supervisor/saving/dump/save_obstacles.h"
 

@@ -11,7 +11,7 @@ namespace omx {
 
 // A non-dumpable process comes in vain, because only its kernel knows that it is one.
 bool may_leave_core(DeputyProcess& p, int signal) {
-    if (p.state.has_outdated_guest()) return false;
+    if (p.state.has_outdated_guest() || p.watch.forces_exit) return false;
     if (p.state.is_core_signal_sent() || !leaves_core(signal)) return p.state.is_core_signal_sent();
     auto dir = ProcDir::open(p.pid);
     auto limits = dir ? dir->read_text("limits") : std::unexpected(dir.error());

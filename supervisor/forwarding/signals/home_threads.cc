@@ -12,7 +12,7 @@ namespace omx {
 void go_on_at_home(const DeputyProcess& p, HomeTid tid, int signal) {
     auto t = p.threads.find(tid);
     bool known = t != p.threads.end();
-    bool is_spared = p.tripwires && p.tripwires->spares(tid) && !p.watch.calls_for_ring && !p.watch.calls_for_texts;
+    bool is_spared = p.tripwires && p.tripwires->spares(tid) && !p.watch.needs_every_call();
     bool reads_time = known && t->second->call.is_at_home() && p.is_watched() && !is_spared;
     if (p.fresh || p.borrowed || reads_time || (known && t->second->long_write))
         tracee::resume_to_syscall_stop(tid, signal);

@@ -20,6 +20,7 @@
 #include "supervisor/checkpoints/guard/protections.h"
 #include "supervisor/files/mappings/deputy_mappings.h"
 #include "supervisor/forwarding/signals/fatal_signals.h"
+#include "supervisor/forwarding/signals/forced_exit.h"
 #include "supervisor/forwarding/signals/home_threads.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"
 #include "supervisor/links/node/node_session.h"
@@ -214,6 +215,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         auto meaning = disposition(p, signal);
         if (meaning == Disposition::handled && (!leave_checks_before_handler(t, info) || reads_clock_first(t, signal))) return;
         if (meaning == Disposition::fatal && dies_when_all_are_home(p, tid, signal)) return;
+        if (meaning == Disposition::fatal && p.watch.forces_exit) return deliver_fatal_signal(p, tid, signal);
         if (meaning == Disposition::fatal && leaves_core(signal)) p.state.dump_core(signal);
         if (meaning != Disposition::ignored) end_long_write(t), t.sleeps_here.reset();
         if (signal != SIGCONT && meaning == Disposition::ignored) wait_on_at_home(t);
@@ -235,7 +237,8 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     auto meaning = is_announcement(info) ? Disposition::ignored : disposition(p, signal);
     if (p.state.is_exiting() || (p.state.is_guest_gone() && !p.state.is_recovering())) {
         // The handler's address means nothing in a deputy: only what kills by default may pass.
-        tracee::resume(tid, meaning == Disposition::fatal ? signal : 0);
+        if (meaning == Disposition::fatal) return deliver_fatal_signal(p, tid, signal);
+        tracee::resume(tid);
         return;
     }
     if (meaning == Disposition::fatal && defers_timer_thread_signal(t, info)) return;
@@ -256,8 +259,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
             }
             if (p.state.has_guest()) return kill_guest_first(p, tid, signal);
             if (p.state.is_guest_gone()) p.state.begin_exit(), leave_no_core(p);
-            tracee::resume(tid, signal);  // its memory is home, nothing of its guest runs any more
-            return;
+            return deliver_fatal_signal(p, tid, signal);  // its memory is home, nothing of its guest runs any more
         case Disposition::handled:
             break;
     }

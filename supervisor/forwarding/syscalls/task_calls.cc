@@ -6,6 +6,7 @@
 
 #include "protocol/syscalls/judges.h"
 #include "supervisor/base/options/job_setup.h"
+#include "supervisor/base/options/run_options.h"
 #include "supervisor/base/os/spare_descriptors.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"
 #include "supervisor/links/node/job_report.h"
@@ -68,7 +69,8 @@ void SyscallServer::start_thread_exit(Thread& t, const CallHead& head, const Cal
     t.call.begin(call_without_buffers(head, from));
     t.exit_expected = true;
     auto tid = t.tid;
-    injector_.post(t, {op(SYS_exit, {head.args[0]})}, true);
+    const uint64_t status = t.process->watch.forces_exit ? kExitOurFailure : head.args[0];
+    injector_.post(t, {op(SYS_exit, {status})}, true);
     see_it_end(tid);
 }
 

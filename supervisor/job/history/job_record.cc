@@ -36,6 +36,15 @@ auto numbers_of(auto& job) {
                       std::pair{"machines", &job.machine_count}};
 }
 
+// The node's name may have blanks, so a tab follows it.
+bool read_loss(std::string_view value, JobRecord& job) {
+    uint64_t pid = 0;
+    if (!read_number(take_until(value, ' '), pid, INT_MAX)) return false;
+    auto node = take_until(value, '\t');
+    job.losses.push_back({HomePid(static_cast<pid_t>(pid)), printable(node), printable(value)});
+    return true;
+}
+
 // A later release may add keys without a new version.
 bool read_field(std::string_view key, std::string_view value, JobRecord& job) {
     for (auto [name, text] : texts_of(job))
@@ -46,6 +55,7 @@ bool read_field(std::string_view key, std::string_view value, JobRecord& job) {
         }
     for (auto [name, number] : numbers_of(job))
         if (key == name) return read_number(value, *number);
+    if (key == "loss") return read_loss(value, job);
     if (key == "summary") job.summary.push_back(printable(value));
     if (key == "partial") job.is_partial = true;
     if (key != "machine" && key != "pid" && key != "wait-status") return true;
@@ -78,7 +88,8 @@ JobRecord JobRecord::of(const JobIdentity& identity, const JobTally& tally) {
             .peak_bytes = tally.peak_bytes(),
             .recovered = tally.recovered(),
             .lost = tally.lost(),
-            .is_partial = tally.is_partial()};
+            .is_partial = tally.is_partial(),
+            .losses = tally.losses()};
 }
 
 std::string format_job_record(const JobRecord& job) {
@@ -96,6 +107,11 @@ std::string format_job_record(const JobRecord& job) {
     for (const auto& [name, cpu_ms] : job.machines)
         add("machine", fmt::format("{} {}", cpu_ms, name.substr(0, kMaxNameBytes)));
     for (const auto& line : job.summary) add("summary", line);
+    for (const auto& [pid, node, command] : job.losses) {
+        auto line = fmt::format("loss {} {}\t{}\n", pid.value, printable(node.substr(0, kMaxNameBytes)),
+                                printable(command.substr(0, kMaxLineBytes)));
+        if (text.size() + line.size() + kRecordEnd.size() < JobRecord::kMaxFileBytes) text += line;
+    }
     return text.append(kRecordEnd).append("\n");
 }
 

@@ -25,6 +25,7 @@ struct JobRecord {
     uint64_t machine_count = 0;
     std::vector<Machine> machines;     // The busiest first, and at most kMaxMachines.
     std::vector<std::string> summary;  // The lines of --summary.
+    std::vector<LostProcess> losses;   // As in JobTally.
     std::string save_file;             // Of the save that has ended it, or else of --save-to.
 
     // By its id, its name, or a pid of this machine.

@@ -236,8 +236,9 @@ void StayLog::write() {
                                     "can't write the picture of --timeline", setup_.messages.get());
         if (!written) report_.say(written.error().what);
     }
-    if (setup_.prints_summary)
-        for (const auto& line : summary_.lines(now)) report_.say(line);
+    if (!setup_.prints_summary) return;
+    for (const auto& line : summary_.lines(now)) report_.say(line);
+    for (const auto& line : describe_losses(report_.tally().losses(), report_.tally().lost())) report_.say(line);
 }
 
 }  // namespace omx

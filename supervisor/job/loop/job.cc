@@ -25,7 +25,7 @@ Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std:
                std::bind_front(&ControlServer::on_library, &control_server_)),
       group_(std::move(group), loop, {std::bind_front(&Job::on_urgent_message, this), std::bind_front(&Job::on_message, this),
                                       std::bind_front(&RelayTarget::on_connection, &arrivals_),
-                                      std::bind_front(&SupervisorDeaths::on_end, &deaths_)}) {
+                                      std::bind_front(&Job::on_supervisor_end, this)}) {
     // The order of their handlers: a migration lets go of what it holds before the services forget that.
     enlist(registry_, incoming_, outgoing_, deferred_, detacher_, relay_, signals_, procfs_, mappings_, late_writes_,
            metadata_, file_server_, kept_, shared_, old_copies_, scheduling_, programs_,
@@ -86,7 +86,7 @@ Status Job::run() {
             note_file_server_in_job();
     dispatcher_.resume_queue();
     driver_.on_children();  // stops from before SIGCHLD was blocked
-    while (role_.goes_on() || late_writes_.output().held_bytes()) {
+    while (role_.goes_on() || late_writes_.output().held_bytes() || losses_.is_cancelling()) {
         table_.retired().free();
         driver_.run();
         driver_.answer_senders();
@@ -101,7 +101,7 @@ Status Job::run() {
         if (first_checkpoints_.store_some()) more = true, planner_.on_schedule_change();
         more |= recovery_.tend();
         restorer_.retry_behind_output();
-        more |= driver_.has_work();
+        more |= driver_.has_work() || group_.has_messages();
         OMX_TRY(loop_.run_once(more ? 0 : -1));
     }
     deaths_.sign_off();

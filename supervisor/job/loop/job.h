@@ -97,8 +97,10 @@ private:
     void end_supervisors();
     // True: the next turn of the loop must not wait.
     bool tend_journeys();
+    bool on_urgent_loss_message(const GroupMessage::Body&);
     std::optional<bool> on_urgent_message(const GroupMessage&);
     void on_message(const GroupMessage&);
+    void on_supervisor_end(SupervisorId);
     void on_handover(const Handover&, const GroupMessage&);
     void on_image_done(const ImageDone&);
     void on_clock_ask(const ClockAsk&);
@@ -206,7 +208,7 @@ private:
     ProgramStart programs_{{setup_, link_, stats_, table_, registry_, policy_, injector_, session_, old_copies_,
         file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_, wide_, escapes_,
         first_checkpoints_, mpi_}, std::bind_front(&Job::on_exec, this)};
-    Losses losses_{{setup_, group_, residents_, table_, report_, policy_}};
+    Losses losses_{{setup_, loop_, group_, residents_, table_, report_, policy_}};
     SupervisorDeaths deaths_{{setup_, loop_, group_, table_, report_, losses_}};
     Termination termination_{{setup_, link_, control_, stats_, residents_, shared_, table_, registry_, injector_,
         report_, session_, old_copies_, requests_, protections_, signals_, detacher_, outgoing_, restorer_, recovery_,
@@ -218,7 +220,8 @@ private:
     DeferredStops deferred_stops_{{table_, kept_, file_server_.lookups(), policy_, mpi_},
         std::bind_front(&ProcessDriver::on_status, &driver_)};
     DeputyStops stops_{{link_, table_, injector_, report_, session_, old_copies_, syscalls_,
-        signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, termination_},
+        signals_, lifecycle_, programs_, detacher_, handovers_, usage_, deferred_, outgoing_, incoming_, termination_,
+        losses_},
         {.on_thread_ending = std::bind_front(&Job::on_thread_ending, this),
          .freezes = [this](DeputyThread& t, int status) { return dispatcher_.holds_again(*t.process) || freezer_.on_event_stop(t, status); },
          .holds_back = std::bind_front(&AutomaticSaves::holds_back, &saves_)}};

@@ -5,11 +5,28 @@
 
 namespace omx {
 
+// Returns false if the message is about something else, or has to wait.
+bool Job::on_urgent_loss_message(const GroupMessage::Body& body) {
+    if (const auto* order = std::get_if<ExitOrder>(&body))
+        return order->kind == ExitOrder::Kind::force && termination_.force_exit(order->pid);
+    if (const auto* process = std::get_if<LostProcess>(&body))
+        report_.note_loss(*process);
+    else if (const auto* request = std::get_if<CancelForLoss>(&body))
+        losses_.cancel_for(request->lost);
+    else if (const auto* news = std::get_if<ExitNews>(&body))
+        losses_.on_news(*news);
+    else
+        return false;
+    return true;
+}
+
 std::optional<bool> Job::on_urgent_message(const GroupMessage& message) {
     if (const auto* ended = std::get_if<TaskEnded>(&message.body)) return dispatcher_.on_task_ended(*ended), true;
     if (const auto* line = std::get_if<Line>(&message.body)) return escapes_.say(line->text), true;
     if (const auto* risk = std::get_if<ExposureWarning>(&message.body)) return exposures_.on_warning(*risk), true;
-    if (const auto* note = std::get_if<GuestNote>(&message.body)) return deaths_.on_note(message.from, *note), true;
+    if (const auto* note = std::get_if<WitnessedGuest>(&message.body))
+        return deaths_.on_note(message.from, *note), true;
+    if (on_urgent_loss_message(message.body)) return true;
     if (std::holds_alternative<KillJob>(message.body)) return losses_.on_kill_job(), true;
     if (const auto* event = std::get_if<JobEvent>(&message.body)) return report_.note(*event), true;
     if (const auto* stay = std::get_if<Stay>(&message.body)) return stays_.on_stay(*stay), true;
@@ -47,8 +64,15 @@ void Job::on_message(const GroupMessage& message) {
         saves_.on_notice(*notice);
     else if (const auto* obstacle = std::get_if<SaveObstacle>(&message.body))
         saves_.on_obstacle(obstacle->reason);
+    else if (const auto* order = std::get_if<ExitOrder>(&message.body))
+        termination_.on_order(*order);
     else if (std::holds_alternative<Notice>(message.body))
         detacher_.on_asked_to_end();
+}
+
+void Job::on_supervisor_end(SupervisorId id) {
+    if (id == kLeader) termination_.on_leader_end();
+    deaths_.on_end(id);
 }
 
 void Job::on_handover(const Handover& handover, const GroupMessage& message) {

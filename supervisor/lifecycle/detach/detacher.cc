@@ -109,6 +109,8 @@ void Detacher::let_go(Thread& t) {
                                 t.process->pid.value, path));
     if (!name_next_tracer(t) || !enter_call_again(tid)) return;
     if (auto process = KnownProcess::of(t.process->pid)) report_.note({JobEvent::Kind::untraced, 0, *process});
+    // Nothing else would keep it from exiting with status 0.
+    if (t.process->watch.forces_exit) kill(t.process->pid.value, SIGKILL);
     tracee::detach(tid);
     termination_.forget(tid);
 }

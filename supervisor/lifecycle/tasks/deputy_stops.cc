@@ -13,6 +13,7 @@
 #include "supervisor/lifecycle/detach/handovers.h"
 #include "supervisor/lifecycle/exec/libuv_rings.h"
 #include "supervisor/lifecycle/tasks/lifecycle.h"
+#include "supervisor/lifecycle/tasks/losses.h"
 #include "supervisor/lifecycle/exec/program_start.h"
 #include "supervisor/lifecycle/tasks/usage_watch.h"
 #include "supervisor/migration/to_node/deferred_work.h"
@@ -24,6 +25,7 @@
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/links/node/old_copies.h"
 #include "supervisor/forwarding/signals/fatal_signals.h"
+#include "supervisor/forwarding/signals/forced_exit.h"
 #include "supervisor/forwarding/signals/home_threads.h"
 #include "supervisor/forwarding/signals/signal_router.h"
 #include "supervisor/forwarding/syscalls/left_calls.h"
@@ -79,6 +81,7 @@ void DeputyStops::on_stop(HomeTid tid, int status) {
     if (in_blob && is_int3(info) && lifecycle_.on_blob_trap(*t)) return;
     if (in_blob && waits_for_its_guest(*t, info)) return;
     if (signal == tracee::kSyscallStop) {
+        if (t->process->watch.forces_exit) force_exit_status(*t);
         if (t->process->watch.calls_for_ring) refuse_libuvs_ring(*t);
         if ((t->process->is_watched() || t->process->tripwires) && usage_.on_call_stop(*t)) return;
         if (t->process->fresh) return detacher_.on_first_call(*t->process);
@@ -86,6 +89,8 @@ void DeputyStops::on_stop(HomeTid tid, int status) {
         if (t->long_write) return signals_.on_part_written(*t);
         return go_on_at_home(*t->process, tid);
     }
+    if (losses_.holds(*t->process)) return void(tracee::resume(tid));
+    if (signal == SIGCHLD) losses_.before_child_signal(*t->process);
     if (t->call.is_at_home() && must_fault_untraced(*t, info)) return detacher_.let_go(*t);
     if (hooks_.holds_back(*t, info)) {           // As for a signal that it ignores.
         t->call.is_at_home() ? wait_on_at_home(*t) : signals_.wait_on(*t, info.si_signo);
@@ -97,6 +102,7 @@ void DeputyStops::on_stop(HomeTid tid, int status) {
 void DeputyStops::on_event_stop(HomeTid tid, int status) {
     auto t = table_.thread(tid);
     if (!t) return lifecycle_.on_first_stop(tid);
+    if (t->process->watch.exits_at_next_stop && t->process->is_in_its_own_code() && exit_from_stop(*t)) return;
     usage_.on_event_stop(*t);
     if (handovers_.on_event_stop(*t, status) || hooks_.freezes(*t, status)) return;
     // A deputy that is being prepared has not mapped its slots. It is interrupted again when it is ready.

@@ -25,6 +25,7 @@ struct DeputyStopsDeps {
     OutgoingMigration& outgoing_;
     IncomingMigration& incoming_;
     Termination& termination_;
+    Losses& losses_;
 };
 
 class DeputyStops : DeputyStopsDeps, DeputyNames {

@@ -42,19 +42,28 @@ void SupervisorDeaths::name_guests() {
         // Its memory may be locked by a call that waits for a file server.
         bool is_readable = !read_unless_locked(HomeTid(pid.value), "cmdline").empty();
         named_.insert(pid);
-        tell_witness({pid.value, setup_.node_name, p->program, is_readable ? command_line_of(*p) : p->program,
-                      losses_.rule_for(p) == WhenLost::job});
+        const auto rule = losses_.rule_for(p);
+        tell_witness({{pid.value, setup_.node_name, p->program, is_readable ? command_line_of(*p) : p->program,
+                       rule == WhenLost::job},
+                      rule == WhenLost::cancel ? std::optional(kinship_of(pid)) : std::nullopt});
     }
 }
 
 void SupervisorDeaths::take_back(HomePid pid) {
     unnamed_.erase(pid);
-    if (named_.erase(pid)) tell_witness({.pid = pid.value});
+    if (named_.erase(pid)) tell_witness({.note = {.pid = pid.value}});
 }
 
-void SupervisorDeaths::tell_witness(const GuestNote& note) {
-    if (!group_.is_leader()) group_.send(kLeader, note);
-    daemon_.send({note});
+void SupervisorDeaths::tell_witness(const WitnessedGuest& guest) {
+    if (!group_.is_leader()) group_.send(kLeader, guest);
+    daemon_.send({guest.note});
+}
+
+void SupervisorDeaths::on_note(SupervisorId from, const WitnessedGuest& guest) {
+    if (guest.note.node.empty())
+        witnessed_[from].erase(guest.note.pid);
+    else
+        witnessed_[from][guest.note.pid] = guest;
 }
 
 void SupervisorDeaths::sign_off() {
@@ -63,20 +72,25 @@ void SupervisorDeaths::sign_off() {
 }
 
 void SupervisorDeaths::on_end(SupervisorId id) {
-    auto guests = notes_.take(id);
+    auto guests = std::exchange(witnessed_[id], {});
+    if (id == kLeader) losses_.on_leader_end();
     auto& row = group_.rows()[id];
     if (!row.is_running() || row.is_end_known.exchange(true)) return;
     auto node = row.name.get();
     bool may_have_had_guests = !node.empty() && row.processes > 0;
-    bool ends_job = guests.empty() && may_have_had_guests && losses_.rule_for(nullptr) == WhenLost::job;
-    for (const auto& [pid, note] : guests) {
-        losses_.report(note);
-        ends_job |= note.ends_job;
+    bool has_unnamed_losses = guests.empty() && may_have_had_guests;
+    bool ends_job = has_unnamed_losses && losses_.rule_for(nullptr) == WhenLost::job;
+    for (const auto& [pid, guest] : guests) {
+        losses_.report(guest.note, guest.note.ends_job || guest.cancels);
+        ends_job |= guest.note.ends_job;
     }
-    if (guests.empty() && may_have_had_guests)
+    if (has_unnamed_losses)
         report_.say(GuestNote::supervisor_has_died(node) + "; any process that it had there is lost");
     else if (id == kLeader)
         report_.say("the first supervisor of this job has died; its processes at home go on, and stay there");
+    for (const auto& [pid, guest] : guests)
+        if (guest.cancels) losses_.request_cancellation(*guest.cancels);
+    if (has_unnamed_losses && losses_.rule_for(nullptr) == WhenLost::cancel) losses_.request_cancellation({});
     if (!ends_job) return;
     // The group may be waiting for answers already, so this cannot.
     losses_.on_kill_job();

@@ -1,11 +1,10 @@
-// Reports the death of a supervisor, with which its deputies die (docs/internals/rejoin.md). Each supervisor names its
+// Reports the death of a supervisor, with which its deputies die (docs/internals/losses.md). Each supervisor names its
 // guests to a witness beforehand: to the leader, or if it is the leader, to this machine's daemon. It owns those notes,
 // and may call the services.
 #pragma once
 #include <set>
 
 #include "protocol/cluster/daemon_client.h"
-#include "protocol/cluster/guest_notes.h"
 #include "protocol/event/alarm.h"
 #include "supervisor/base/options/components.h"
 #include "supervisor/links/group/supervisor_group.h"
@@ -26,7 +25,7 @@ public:
     explicit SupervisorDeaths(const SupervisorDeathsDeps& deps) : SupervisorDeathsDeps(deps) {}
 
     void join(MigrationRegistry&);
-    void on_note(SupervisorId from, const GuestNote& note) { notes_.apply(from, note); }
+    void on_note(SupervisorId from, const WitnessedGuest&);
     void on_end(SupervisorId);
     // The job's command can be gone before the channel of its dead supervisor has closed.
     void look_for_deaths();
@@ -37,10 +36,10 @@ private:
     void name_soon(HomePid);
     void name_guests();
     void take_back(HomePid);
-    void tell_witness(const GuestNote&);
+    void tell_witness(const WitnessedGuest&);
 
     std::set<HomePid> unnamed_, named_;
-    GuestNotes notes_;  // Of the other supervisors.
+    std::map<SupervisorId, std::map<int32_t, WitnessedGuest>> witnessed_;
     DaemonClient daemon_{loop_, [](const DaemonMessage&) {}, [this] { named_.clear(); }};
     Alarm next_notes_{loop_, [this] { name_guests(); }};
 };

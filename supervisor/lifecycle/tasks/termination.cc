@@ -13,8 +13,10 @@
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/options/reasons.h"
+#include "supervisor/base/options/run_options.h"
 #include "supervisor/base/slow_io/job_outputs.h"
 #include "supervisor/forwarding/signals/fatal_signals.h"
+#include "supervisor/forwarding/signals/forced_exit.h"
 #include "supervisor/forwarding/signals/signal_router.h"
 #include "supervisor/lifecycle/detach/detacher.h"
 #include "supervisor/lifecycle/detach/residents.h"
@@ -193,6 +195,7 @@ void Termination::on_lost(const LostFrame& lost) {
 void Termination::end_like_guest(Process& p, int status) {
     if (is_no_deputy_yet(p)) return p.state.doom({.status = status});  // see thread_ready
     p.state.begin_exit();
+    if (p.watch.forces_exit) status = W_EXITCODE(kExitOurFailure, 0);
     if (WIFEXITED(status))
         return injector_.run_now(p, {op(SYS_exit_group, {static_cast<uint64_t>(WEXITSTATUS(status))})});
     if (WTERMSIG(status) == SIGKILL && p.ids.is_init()) return void(kill(p.pid.value, SIGKILL));
@@ -223,9 +226,15 @@ void Termination::end_with_line(Process& p, const std::string& line) {
                   p, exposure.empty() ? line : fmt::format("{}; no rollback is possible, because {}", line, exposure));
     auto rule = losses_.rule_for(&p);
     // One that somebody has killed meanwhile is not lost.
-    if (rule == WhenLost::job && !(TaskStatus(p.pid).pending() & bit(SIGKILL))) losses_.kill_job();
+    const bool is_lost = !(TaskStatus(p.pid).pending() & bit(SIGKILL));
+    if (is_lost && rule == WhenLost::cancel) return losses_.hold(p, std::move(text));
+    if (is_lost && rule == WhenLost::job) losses_.kill_job();
+    end_lost_deputy(p, text, rule == WhenLost::kill);
+}
+
+void Termination::end_lost_deputy(Process& p, const std::string& text, bool is_killed) {
     auto& t = ending_thread(p);
-    if (!p.slots || (rule == WhenLost::kill && p.ids.is_init())) {  // it never became a deputy, or cannot kill itself
+    if (!p.slots || (is_killed && p.ids.is_init())) {  // it never became a deputy, or cannot kill itself
         write_message(setup_.messages.get(), text);
         syscall(SYS_tgkill, p.pid.value, t.tid.value, SIGKILL);
         return;
@@ -233,8 +242,8 @@ void Termination::end_with_line(Process& p, const std::string& line) {
     constexpr size_t kBehindOthers = 1024;  // what it is at now, a clone perhaps, may still write before that
     auto ops = remote_window::wake_for_lost_guest(p);
     ops.push_back(op(SYS_write, {2, own_data(t, text.data(), text.size(), kBehindOthers), text.size()}));
-    if (rule == WhenLost::kill) ops.push_back(op(SYS_kill, {p.ids.own_id(), SIGKILL}));
-    ops.push_back(op(SYS_exit_group, {125}));
+    if (is_killed) ops.push_back(op(SYS_kill, {p.ids.own_id(), SIGKILL}));
+    ops.push_back(op(SYS_exit_group, {kExitOurFailure}));
     injector_.run_now(p, std::move(ops));
 }
 
@@ -272,6 +281,7 @@ void Termination::forget(HomeTid tid) {
     bool left_behind = (p->state.has_guest() && session_.is_up()) || p->borrowed || leaving;
     if (left_behind) old_copies_.end_what_is_left(*p);
     registry_.forget(*p, ProgramEnd::exit);
+    losses_.forget(p->pid);
     // Not of one that is only let go of: the node doesn't say when that stub is gone, and might take it for that of its
     // next journey.
     if (p->has_stub && session_.is_up() && TaskStatus(p->pid).has_ended())
@@ -289,7 +299,7 @@ void Termination::release_held(Process& p) {
             t->call.end();
             resume_exit(*t);
         } else {
-            tracee::resume(held.tid, held.signal);
+            deliver_fatal_signal(p, held.tid, held.signal);
         }
     }
 }
@@ -300,8 +310,12 @@ void Termination::meet_fate(Process& p, const Fate& fate) {
 
 void Termination::resume_exit(Thread& t) {
     auto has_ended = [](const auto& each) { return each.second->call.has_ended(); };
-    if (t.process->pid != setup_.command || !std::ranges::all_of(t.process->threads, has_ended))
-        return void(tracee::resume(t.tid));
+    const bool is_last = std::ranges::all_of(t.process->threads, has_ended);
+    if (is_last && t.process->watch.delays_exit) {
+        t.exit_is_delayed = true;
+        return losses_.tell_canceller({t.process->pid, ExitNews::Kind::is_exiting});
+    }
+    if (!is_last || t.process->pid != setup_.command) return void(tracee::resume(t.tid));
     // SIGKILL ends a command even if the server never answers.
     unsigned long status = 0;
     bool is_killed = tracee::event_message(t.tid, status) && WTERMSIG(static_cast<int>(status)) == SIGKILL;

@@ -7,6 +7,8 @@
 
 namespace omx {
 
+struct ExitOrder;
+
 struct TerminationDeps {
     const JobSetup& setup_;
     Link& link_;
@@ -61,7 +63,17 @@ public:
     void resume_exit(Thread&);
     void forget(HomeTid);
 
+    // For ExitOrder::Kind::force. It may run in the middle of other work. Returns false if the process is not here.
+    bool force_exit(HomePid);
+    void on_order(const ExitOrder&);
+    // Nobody is left who would release the exits that wait.
+    void on_leader_end();
+
 private:
+    void end_lost_deputy(Process&, const std::string& text, bool is_killed);
+    void force_exit_of_resident(HomePid);
+    void release_exit(Process&);
+    void exit_now(Process&);
     void abandon_guest(Process&);
 
     Hooks hooks_;

@@ -16,7 +16,7 @@ namespace omx {
 namespace {
 
 // The number is the version of JobStanding's encoding.
-constexpr std::string_view kRequest = "inheritance-1 ";
+constexpr std::string_view kRequest = "inheritance-2 ";
 
 // Each part is one of these bytes with at most one descriptor. The standing comes last, in a memfd.
 enum class Part : uint8_t { messages = 1, stats, trace, tie, standing, unknown_process };
@@ -42,6 +42,7 @@ JobInheritance harmless_part_of(JobStanding theirs) {
 void JobInheritance::pass_to(RunOptions& job) const {
     auto given = std::exchange(job.options(), standing.options);
     job.allows_richer_cpus |= given.allows_richer_cpus;
+    if (given.when_lost) job.when_lost = given.when_lost;
     if (standing.trusts_other_users) trust_other_users(true);
     job.balancing = {.daemon = standing.daemon,
                      .messages = messages.get(),

@@ -151,6 +151,40 @@ struct ExposureWarning {
 // To all. A process is lost, and its policy has lost = "job".
 struct KillJob {};
 
+struct Kinship {
+    HomePid pid, parent, group;
+};
+
+// To the leader. That process is lost, and its rule is WhenLost::cancel.
+struct CancelForLoss {
+    Kinship lost;
+};
+
+// From the supervisor that cancels, to all. The one that has the process carries it out.
+struct ExitOrder {
+    enum class Kind : uint8_t {
+        force,     // However it ends, its status is to be 125, and its exit is to wait for `release`.
+        end_lost,  // It is lost, and the others have their signal.
+        exit_now,  // Its time is up.
+        release,
+    };
+    HomePid pid;
+    Kind kind{};
+};
+
+// To the supervisor that cancels, about a process for which it has ordered `force`.
+struct ExitNews {
+    enum class Kind : uint8_t { is_forced, is_exiting };
+    HomePid pid;
+    Kind kind{};
+};
+
+// To the leader, which acts on it if the sender dies.
+struct WitnessedGuest {
+    GuestNote note;
+    std::optional<Kinship> cancels;  // If its rule is WhenLost::cancel.
+};
+
 // Of a job with --save-to. The first three go to the leader, and the others come from there.
 enum class SaveNotice : uint8_t { save_now, command_ends, interrupted, saved, not_saved, check_guests };
 
@@ -160,9 +194,10 @@ struct SaveObstacle {
 };
 
 struct GroupMessage {
-    using Body = std::variant<Notice, Answer, FindNode, NodeFound, Started, Handover, HandoverDone, MoveSettled,
-                              ChildEnded, TaskEnded, ProcQuery, ProcAnswer, Stay, Line, ExposureWarning, KillJob,
-                              GuestNote, JobEvent, SaveNotice, SaveObstacle>;
+    using Body =
+        std::variant<Notice, Answer, FindNode, NodeFound, Started, Handover, HandoverDone, MoveSettled, ChildEnded,
+                     TaskEnded, ProcQuery, ProcAnswer, Stay, Line, ExposureWarning, KillJob, CancelForLoss, ExitOrder,
+                     ExitNews, WitnessedGuest, JobEvent, LostProcess, SaveNotice, SaveObstacle>;
     SupervisorId from = kLeader, to = kLeader;
     uint64_t question = 0;  // Not 0: the sender waits for an Answer.
     Body body;

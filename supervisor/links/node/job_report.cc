@@ -42,6 +42,11 @@ void JobReport::note(const JobEvent& event) {
     if (tally_.add(event) && !group_.is_leader() && group_.leader()) group_.send(kLeader, event);
 }
 
+void JobReport::note_loss(const LostProcess& process) {
+    tally_.add_loss(process);
+    if (!group_.is_leader() && group_.leader()) group_.send(kLeader, process);
+}
+
 // Of a program's output nobody must find a word of ours, unless he sits there and reads.
 void JobReport::tell_person(const std::string& line) {
     if (isatty(setup_.messages.get())) say(line);

@@ -27,8 +27,9 @@ public:
     // Through the leader, so that it also reaches a pipe.
     void say_for_job(const std::string& line);
     void add_former_link(const Link& link) { former_links_ += link.counters(); }
-    // It also tells the leader.
+    // These also tell the leader.
     void note(const JobEvent&);
+    void note_loss(const LostProcess&);
     [[nodiscard]] const JobTally& tally() const { return tally_; }
 
 private:

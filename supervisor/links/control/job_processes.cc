@@ -1,6 +1,8 @@
-#include "supervisor/cli/jobs/job_processes.h"
+#include "supervisor/links/control/job_processes.h"
 
 #include <algorithm>
+#include <csignal>
+#include <map>
 
 #include "loader/os/task_status.h"
 #include "protocol/base/pidfd.h"
@@ -16,18 +18,8 @@ UniqueFd pidfd_of(const KnownProcess& process) {
 
 }  // namespace
 
-void JobProcesses::add(const RunningJob& job, uint64_t asked) {
-    for (const auto& supervisor : job.supervisors)
-        for (const auto& process : supervisor.job.tally.detached()) detached_.insert(key_of(process));
-    for (const auto& supervisor : job.supervisors)
-        for (const auto& process : supervisor.job.tally.untraced())
-            if (!detached_.contains(key_of(process)) && may_speak_for(supervisor.user, process.pid))
-                members_.insert(key_of(process));
-    for (const auto& [pid, row] : job.processes) {
-        auto process = KnownProcess::of(pid);
-        if (process && (process->started < asked || TaskStatus(pid).pid("TracerPid").value == row.supervisor))
-            members_.insert(key_of(*process));
-    }
+void JobProcesses::add_unless_spared(const KnownProcess& process) {
+    if (!detached_.contains(key_of(process))) add(process);
 }
 
 std::vector<KnownProcess> JobProcesses::alive() {
@@ -70,6 +62,12 @@ int signal_process(const KnownProcess& process, int signal) {
     auto pidfd = pidfd_of(process);
     bool is_done = !pidfd || send_signal(pidfd.get(), signal) || errno == ESRCH;
     return is_done ? 0 : errno;
+}
+
+int signal_to_end(const KnownProcess& process, int signal) {
+    const int error = signal_process(process, signal);
+    if (signal != SIGKILL && std::tolower(TaskStatus(process.pid).state()) == 't') signal_process(process, SIGCONT);
+    return error;
 }
 
 void await_end(const KnownProcess& process, double deadline) {

@@ -1,0 +1,41 @@
+#include "supervisor/forwarding/signals/forced_exit.h"
+
+#include <sys/syscall.h>
+
+#include "loader/tracing/tracee.h"
+#include "protocol/base/kernel_abi.h"
+#include "supervisor/base/options/run_options.h"
+
+namespace omx {
+
+void force_exit_status(const DeputyThread& t) {
+    constexpr uint64_t kExit32 = 1, kExitGroup32 = 252;
+    user_regs_struct regs{};
+    if (!tracee::registers(t.tid, regs)) return;
+    const auto nr = regs.orig_rax;
+    if (is_64_bit(regs) ? nr != SYS_exit && nr != SYS_exit_group : nr != kExit32 && nr != kExitGroup32) return;
+    (is_64_bit(regs) ? regs.rdi : regs.rbx) = kExitOurFailure;
+    tracee::set_registers(t.tid, regs);
+}
+
+bool exit_from_stop(const DeputyThread& t) {
+    const bool is_deputy = t.process->slots && !t.call.is_at_home();
+    const auto instruction =
+        is_deputy ? blob_address(omx_blob_called) - abi::kSyscallBytes : tracee::syscall_instruction_in(t.tid);
+    user_regs_struct regs{};
+    if (!instruction || !tracee::registers(t.tid, regs) || !is_64_bit(regs)) return false;
+    regs.rip = *instruction;
+    regs.rax = SYS_exit_group;
+    regs.rdi = kExitOurFailure;
+    regs.orig_rax = abi::kNoCall;
+    // No handler may run first.
+    return tracee::set_signal_mask(t.tid, ~uint64_t{0}) && tracee::set_registers(t.tid, regs) && tracee::resume(t.tid);
+}
+
+void deliver_fatal_signal(const DeputyProcess& p, HomeTid tid, int signal) {
+    const auto thread = p.threads.find(tid);
+    if (!p.watch.forces_exit || thread == p.threads.end() || !exit_from_stop(*thread->second))
+        tracee::resume(tid, signal);
+}
+
+}  // namespace omx

@@ -1,0 +1,25 @@
+// What a loss cancels: the whole job, or one command of an interactive shell in it (docs/internals/losses.md).
+#pragma once
+#include <functional>
+
+#include "supervisor/links/group/group_messages.h"
+
+namespace omx {
+
+// The parent and the process group are 0 if the process is gone.
+Kinship kinship_of(HomePid);
+
+struct LossScope {
+    HomePid shell;  // 0: it is the whole job.
+    HomePid root;   // The shell's child from which the lost process descends.
+    HomePid group;  // The root's process group. It is 0 if that is the shell's own, as in `$(...)`.
+
+    [[nodiscard]] bool is_whole_job() const { return !shell.value; }
+    [[nodiscard]] bool is_same_as(const LossScope& other) const {
+        return shell == other.shell && group == other.group && (group.value || root == other.root);
+    }
+};
+
+LossScope scope_of_loss(const Kinship& lost, HomePid job_command, const std::function<bool(HomePid)>& is_in_job);
+
+}  // namespace omx
