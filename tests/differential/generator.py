@@ -5,10 +5,11 @@ import signal
 from .ancestors import changing_ancestors
 from .big_inputs import big_input
 from .busy_polls import busy_polls
-from .changed_inputs import changed_input
+from .changed_inputs import changed_inputs
 from .families import added_workers, family_steps
 from .jobs import CHILDREN, FIRST, NODES, OUTSIDER, THREADS, Job, do, step
 from .operations import Operations
+from .own_files import own_files
 from .phases import Phase
 from .places import DIRECTORIES, PROGRAMS, SIZES
 from .rollbacks import rollback_steps
@@ -24,6 +25,16 @@ USERS = ("nobody", "root")
 MODES = ("auto", "off", "auto", "always", "auto")
 ROUNDS = 2
 CONTAINERS, FIRST_SEED_IN_A_CONTAINER = {2: "image", 4: "pids", 5: "pids", 9: "mounts"}, 28
+
+
+def trials_of(seed, file_system, recover):
+    """No save comes in them, because that would give each task a new beginning."""
+    steps = []
+    if recover in ("auto", "repeat") and file_system != "fuse" and seed % 7 != 3:
+        steps += own_files(random.Random(f"own files {seed}"), recover)
+    if recover != "off" and seed % 7 in (2, 3):
+        steps += changed_inputs(random.Random(f"changed input {seed}"))
+    return steps
 
 
 class Generator:
@@ -50,7 +61,8 @@ class Generator:
         self.prelude = changing_ancestors(random.Random(f"ancestors {seed}")) if self.user != "root" else []
         if victim := {2: "source", 4: "destination"}.get(seed % 15):
             self.prelude[:0] = slow_transfers(random.Random(f"transfers {seed}"), victim)
-        if self.recover == "auto" and seed % 4 == 3:
+        self.shows_progress = self.recover == "auto" and seed % 4 == 3
+        if self.shows_progress:
             self.prelude[:0] = rollback_steps(random.Random(f"rollbacks {seed}"), self.file_system)
         if self.recover != "off" and seed % 4 == 3:
             self.prelude[:0] = checkpoint_steps(random.Random(f"checkpoints {seed}"), self.recover)
@@ -58,8 +70,7 @@ class Generator:
         if seed % 6 == 1 and self.container in (None, "mounts"):
             self.prelude += busy_polls(random.Random(f"polls {seed}"))
         self.prelude[:0] = subject_steps(seed, self.file_system, self.recover, self.container)
-        has_changed_input = seed % 7 in (2, 3) and self.recover != "off"
-        self.ending = changed_input(random.Random(f"changed input {seed}")) if has_changed_input else []
+        self.trials = trials_of(seed, self.file_system, self.recover)
         self.saving = random.Random(f"saves {seed}")
         self.threads = self.chance.randint(1, THREADS)
         self.operations = Operations(self.chance, self.file_system)
@@ -75,6 +86,7 @@ class Generator:
         if settings["queue"] == "yes":
             self.prelude[:0] = added_workers(self.widening)
         settings["container"] = self.container or "none"
+        settings["stderr"] = "terminal" if self.shows_progress else "file"
         scenes = [getattr(self, name) for name in sorted(dir(self)) if name.startswith("scene_")]
         scenes = self.chance.sample(scenes, len(scenes) // 2) + [self.scene_lines, self.scene_move] * 2
         # Most delegations are only for guests that are not protected.
@@ -103,7 +115,7 @@ class Generator:
         for _ in range(self.chance.randint(4, 8) if self.recover == "auto" else 3):
             self.add_scene(Phase(self).steps() + self.scene_lines())
         steps = with_saves(self.saving, self.prelude + self.steps, self.first_steps_of_scenes)
-        return Job(settings, (*steps, *self.ending))
+        return Job(settings, (*self.trials, *steps))
 
     def add_scene(self, steps):
         self.first_steps_of_scenes.append(steps[0])
@@ -339,7 +351,7 @@ def generate(seed):
     # Other scenes could not be compared under "repeat".
     if seed % 14 == 13 and seed > 26:
         generator = Generator(seed)
-        settings = {**generator.job().settings, "recover": "repeat"}
+        settings = {**generator.job().settings, "recover": "repeat", "stderr": "terminal"}
         steps = checkpoint_steps(generator.chance, "repeat") + rollback_steps(generator.chance, generator.file_system)
-        return Job(settings, with_saves(generator.saving, steps))
+        return Job(settings, (*trials_of(seed, generator.file_system, "repeat"), *with_saves(generator.saving, steps)))
     return Generator(seed).job()

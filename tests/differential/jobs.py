@@ -13,8 +13,10 @@ from typing import NamedTuple
 FIRST, CHILDREN, OUTSIDER = "A", "BCD", "X"
 THREADS = 3
 NODES = ("one", "two")
+# The directory that exists only during a trial.
+TRIAL = "t"
 DEFAULTS = {"place": "ext4", "user": "nobody", "recover": "auto", "stats": "yes", "files": "new", "age": "0.03",
-            "queue": "no", "container": "none"}
+            "queue": "no", "container": "none", "stderr": "file"}
 
 
 class Turn(NamedTuple):
@@ -56,6 +58,11 @@ def step(head, *turns):
 
 def do(actor, *operations):
     return step("do", (actor, operations))
+
+
+def trial(*steps):
+    """A job of its own, whose allowed loss does not end the comparison. It may change files only in TRIAL."""
+    return [step("trial"), *steps, step("end-trial")]
 
 
 def name_of(operation):

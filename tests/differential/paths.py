@@ -2,6 +2,7 @@
 import collections
 import json
 import os
+import re
 
 from .families import ADDED_WORKERS
 from .jobs import name_of
@@ -26,6 +27,14 @@ SERVED = {
 }
 UNDONE = {"open": "undo: open", "close": "undo: close", "dup": "undo: dup", "read": "undo: read", "seek": "undo: seek",
           "put": "undo: append", "thread": "undo: new thread"}
+# What a task has done successfully, before it had to begin again.
+OWN_WORK = {"undo: created file": r"temporary |write .* wc|open .* bc", "undo: emptied file": r"open .* bt",
+            "undo: rename": "rename ", "undo: removal": "unlink ", "undo: directory": "mkdir ",
+            "undo: removed directory": "rmdir ", "undo: symbolic link": "symlink ", "undo: hard link": "link ",
+            "undo: own pipe or socket": "channel ", "undo: eventfd": "eventfd ", "undo: signal action": "action ",
+            "undo: umask": "umask ", "undo: working directory": "enter ", "undo: limit of files": "file-limit "}
+MIDWAY, TWO_TASKS = "undo: own files in the middle of a turn", "undo: own files of two tasks"
+OWN_SNAPSHOT, LOST_TRIAL = "undo: own files beside a snapshot", "compared: the outsider's files after a loss"
 EVENTS = ("event: move to a node", "event: move home", "event: checkpoint", "event: cut link", "event: killed node",
           "event: recovery", "event: return with a semaphore", "event: tripwires",
           "event: source killed during a transfer", "event: base of a family")
@@ -42,9 +51,11 @@ MAPPED_FLOCK = "a flock that a mapping holds"
 SUBJECTS = tuple(f"compared: {title}" for title in (
     "twin mappings", "large mappings", "many mappings", "locked mappings", "grown mappings", "corrected files",
     MAPPED_FLOCK, "unloaded libraries", "long transfers", "restarting readers", "own tables", "rewound listings",
-    "busy pipes", "cpu clocks", "changed inputs", "moved descriptors", "pool workers"))
+    "busy pipes", "cpu clocks", "moved descriptors", "pool workers", "conflicts", "changed contents",
+    "changed attributes", "changed links", "changed listings", "changed missing names", "cold inputs", "cached inputs"))
 REQUIRED = (*SERVED, *UNDONE.values(), "delegation: a file from before a move", *EVENTS, *TRANSFERS, *CHECKPOINTS,
-            REPEATED_PROGRESS, *IN_CONTAINERS, *SAVES, *SUBJECTS)
+            REPEATED_PROGRESS, *IN_CONTAINERS, *SAVES, *SUBJECTS, *OWN_WORK, MIDWAY, TWO_TASKS, OWN_SNAPSHOT,
+            LOST_TRIAL)
 # Fewer jobs than these may all be in containers, or end early by a loss.
 FEW_JOBS = 12
 
@@ -64,6 +75,12 @@ def count_served_calls(path, reached):
 def count_undone(operations, reached):
     """For a turn that had ended before its node was killed, and that began again afterwards."""
     reached.update(UNDONE[name] for name in map(name_of, operations) if name in UNDONE)
+
+
+def count_own_work(results, reached):
+    """The result of a failed operation is the name of its error."""
+    operations = [what.partition(": ")[2] for what, result in results if not result.startswith("E")]
+    reached.update(name for name, pattern in OWN_WORK.items() for each in operations if re.match(pattern, each))
 
 
 def too_rare(counts_of_jobs):

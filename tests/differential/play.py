@@ -4,6 +4,7 @@ import itertools
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 
 from harness import processes
@@ -12,17 +13,15 @@ from harness.outcome import files_below
 
 from . import events
 from .actors import Actor
-from .jobs import FIRST, OUTSIDER, name_of
-from .paths import count_served_calls, count_undone
-from .waiting import PATIENCE_S, Fault
+from .job_output import JobOutput
+from .jobs import FIRST, OUTSIDER, TRIAL, name_of
+from .paths import LOST_TRIAL, count_own_work, count_served_calls, count_undone
+from .waiting import PATIENCE_S, AllowedLoss, Fault
 
 EXIT_STATUS = 7
 # An exposed guest of a killed node may be reported lost only when that period ends.
 GRACE = "--grace=20"
 SEMAPHORE = f"differential-{os.getpid()}"
-# No two lines of progress are alike. Those just before the line that says so may follow it again, whole and in order.
-REPEATED_OUTPUT = re.compile(r"^((?:progress .*\n)+)(?=omxsup: .* its output since the checkpoint appears again.*\n\1)",
-                             re.M)
 
 
 class Play:
@@ -33,34 +32,68 @@ class Play:
         self.is_native, self.reverses = is_native, reverses
         self.control = place.directory / "control"
         self.control.mkdir()
-        self.futexes, self.errors, self.stats = (self.control / name for name in ("futexes", "errors", "stats"))
+        self.futexes, self.stats = self.control / "futexes", self.control / "stats"
         self.futexes.write_bytes(bytes(4096))
-        self.errors.touch()
-        for path in self.control, self.futexes, self.errors:
+        self.errors = JobOutput(self.control / "errors", testbed.stage.user, settings["stderr"] == "terminal")
+        for path in self.control, self.futexes:
             testbed.stage.user.give(path)
         self.actors, self.processes = {}, {}
         self.reached = collections.Counter()
         self.last_kill, self.frozen_mount = None, None
         self.stalled, self.readers_of_changed_input = [], []
-        self.gated_outsider = self.relays_by_futex = False
+        self.gated_outsider = self.relays_by_futex = self.must_begin_again = False
+        self.is_in_trial = self.is_lost = False
         # Each restore of the present job adds the job's id, and the pid of the command that the save has ended.
         self.save_file, self.restores = self.control / "save", []
         self.recovery_places = {"at home"}
 
     def results(self, steps):
-        """Yields the results of each step, and at last the exit status and the files that are left."""
+        """Yields the results of each step, and at last the exit status and the files that are left.
+
+        It yields None for a step that the loss of a trial has left without results to compare.
+        """
         self._start(OUTSIDER)
         self._start(FIRST)
         for step in steps:
-            kind, *words = step.head.split()
-            turns = [turn for turn in step.turns if turn.process in self.actors]
-            if kind in events.EVENTS:
-                events.happen(self, step.head)
-                yield []
-            else:
-                yield getattr(self, "step_" + kind)(*words, *[turns] * bool(step.turns))
+            try:
+                yield self._play(step)
+            except AllowedLoss:
+                if not self.is_in_trial:
+                    raise
+                self._clean_up_after_loss()
+                yield None
+            self.errors.drain()
+        if self.is_lost:
+            raise AllowedLoss()
         ending = self._end_job() + self._end(OUTSIDER)
-        yield ending + [(f"file {path}", facts) for path, facts in sorted(files_below(self.place.work).items())]
+        yield ending + files_in(self.place.work)
+
+    def _play(self, step):
+        kind, *words = step.head.split()
+        is_outsiders = kind == "do" and all(turn.process == OUTSIDER for turn in step.turns)
+        if self.is_lost and not is_outsiders and kind != "end-trial":
+            return None
+        if kind in events.EVENTS:
+            events.happen(self, step.head)
+            return []
+        turns = [turn for turn in step.turns if turn.process in self.actors]
+        return getattr(self, "step_" + kind.replace("-", "_"))(*words, *[turns] * bool(step.turns))
+
+    def _clean_up_after_loss(self):
+        """The outsider goes on, and checks that what it has written is still there."""
+        outsider = self.actors[OUTSIDER]
+        if self.gated_outsider:
+            outsider.open_gate("second")
+            outsider.receive()
+            outsider.close_gates()
+        for actor in self.members():
+            self.actors.pop(actor.name).close()
+        del self.processes[FIRST]
+        if complaints := self.testbed.await_supervisors([*self.place.helpers, outsider.pid]):
+            raise Fault("supervisors", f"after a loss: {complaints}")
+        count_served_calls(self.stats, self.reached)
+        self.is_lost, self.gated_outsider, self.readers_of_changed_input = True, False, []
+        self.reached[LOST_TRIAL] += 1
 
     def close_mount(self):
         mount, self.frozen_mount = self.frozen_mount, None
@@ -75,6 +108,7 @@ class Play:
         for process in self.processes.values():
             process.kill()
             process.wait()
+        self.errors.close()
         pathlib.Path(f"/dev/shm/sem.{SEMAPHORE}").unlink(missing_ok=True)
         self.testbed.await_supervisors(self.place.helpers)
         count_served_calls(self.stats, self.reached)
@@ -93,7 +127,7 @@ class Play:
             # With these, new programs and forks are held until the queue has answered.
             options += ["--wide", "--memory=8M"] * (self.settings["queue"] == "yes")
             words = [self.testbed.stage.omxsup, "run", GRACE, *options, "--", *words]
-        with open(self.errors, "ab") as errors:
+        with self.errors.open() as errors:
             self.processes[name] = self.testbed.start(words, self.place.work, errors)
         self._greet(name)
 
@@ -144,7 +178,7 @@ class Play:
         return EXIT_STATUS if is_excused else record["exit_status"], record["lost"]
 
     def _stderr_without_recoveries(self):
-        text = REPEATED_OUTPUT.sub("", self.errors.read_text())
+        text, _ = self.errors.take_out_repeats()
         return re.sub(rf"^omxsup: .* continues ({'|'.join(self.recovery_places)}) from .*\n", "", text, flags=re.M)
 
     def _resolve(self, process, operation):
@@ -202,6 +236,23 @@ class Play:
         """The job ends, and a new one begins with the same files."""
         results = self._end_job()
         self.place.between_jobs()
+        self._start(FIRST)
+        return results
+
+    def step_trial(self):
+        """It begins a trial, in a job that has done nothing yet."""
+        self.is_in_trial = True
+        (self.place.work / TRIAL).mkdir(exist_ok=True)
+        self.testbed.stage.user.give(self.place.work / TRIAL)
+        return []
+
+    def step_end_trial(self):
+        """A new job begins, and finds no trace of the trial."""
+        results = None if self.is_lost else self._end_job() + files_in(self.place.work / TRIAL)
+        if self.is_in_trial:
+            shutil.rmtree(self.place.work / TRIAL)
+        self.errors.clear()
+        self.is_in_trial = self.is_lost = False
         self._start(FIRST)
         return results
 
@@ -284,7 +335,17 @@ class Play:
         for turn in turns if self.last_kill and pace != "hurried" else []:
             if begun[turn.process] > self.last_kill:
                 count_undone(turn.operations, self.reached)
+        if self.must_begin_again:
+            self._check_new_beginning(begun, results, is_whole=pace != "hurried")
         return pool_takes(flatten(results))
+
+    def _check_new_beginning(self, begun, results, is_whole):
+        self.must_begin_again = False
+        for (process, _), pairs in results.items():
+            if process != OUTSIDER and begun[process] < self.last_kill:
+                raise Fault("checkpoint", f"{process} has needed a checkpoint, although it could begin again")
+            if process != OUTSIDER and is_whole:
+                count_own_work(pairs, self.reached)
 
     def step_awaited(self, *words_and_turns):
         """As `unordered exec at-once`, for a child that exits afterwards. The first process waits for it meanwhile."""
@@ -300,6 +361,10 @@ class Play:
         results += flatten(self._receive(waiting)[1])
         self.actors.pop(name).close()
         return results
+
+
+def files_in(directory):
+    return [(f"file {path}", facts) for path, facts in sorted(files_below(directory).items())]
 
 
 def line_of(turn):

@@ -9,7 +9,6 @@ from harness.cgroups import Cgroups
 from .events import event, happen, move
 from .jobs import FIRST, NODES, OUTSIDER, do, step
 from .paths import NO_CGROUP, ONWARD_RECOVERY, REPEATED_PROGRESS
-from .play import REPEATED_OUTPUT
 
 # With less than COSTLY_MIB of changed memory, a checkpoint could precede each line of progress.
 HOME_MIB, TOO_BIG_MIB, COSTLY_MIB = 48, 56, 200
@@ -35,7 +34,7 @@ def rollback(chance, name, node, blow, file_system):
 
 
 def rollback_steps(chance, file_system):
-    """They are a job of their own, with one process."""
+    """They are a job of their own, with one process. Its stderr must be a terminal."""
     blows = {"homeward": "kill-guests", "onward": f"without-room {chance.choice(['kill', 'kill-guests'])}"}
     steps = []
     for name in chance.sample(list(blows), 2):
@@ -79,4 +78,4 @@ def without_room(play, blow, node):
 
 @event
 def count_progress(play):
-    play.reached[REPEATED_PROGRESS] += len(REPEATED_OUTPUT.findall(play.errors.read_text()))
+    play.reached[REPEATED_PROGRESS] += play.errors.take_out_repeats()[1]

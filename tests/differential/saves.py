@@ -180,7 +180,7 @@ def start_again(play):
     testbed = play.testbed
     play.restores.append((describe_file(play)["id"], play.processes[FIRST].pid))
     words = [testbed.stage.omxsup, "restore", GRACE, play.save_file]
-    with open(play.errors, "ab") as errors:
+    with play.errors.open() as errors:
         command = play.processes[FIRST] = testbed.start(words, "/", errors)
 
     def find_members():

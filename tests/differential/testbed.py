@@ -95,8 +95,9 @@ class Testbed:
             play, index = Play(self, job.settings, place, False), 0
             try:
                 for results in play.results(job.steps):
-                    compare(results, native[index])
-                    reached["compared results"] += len(results)
+                    if results is not None:
+                        compare(results, native[index])
+                        reached["compared results"] += len(results)
                     index += 1
                 return None
             except AllowedLoss:
