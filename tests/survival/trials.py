@@ -25,6 +25,7 @@ RECOVERY = re.compile(r"omxsup: .* continues .* from its checkpoint")
 PATIENCE_S = 90
 BALANCER_PATIENCE_S = 2.5
 LOOK_S = 0.1
+LOSS_STATUS = 125
 
 
 class Verdict(NamedTuple):
@@ -136,8 +137,11 @@ class Trials:
             self._await_guest(site, run, BALANCER_PATIENCE_S / 2)
             # Otherwise the worker could still tell home of its guests' ends.
             site.nodes[NODE].freeze()
+            guests = site.nodes[NODE].guest_count()
             site.nodes[NODE].kill()
             verdict = self._judge(run)
+            if verdict.kind == FINISHED and guests < self.job.least_guests:
+                verdict = Verdict(MISSED, f"only {guests} guests")
             processes.kill_all(set(processes.descendants()) - others)
             run.process.wait()
         processes.reap()
@@ -152,26 +156,29 @@ class Trials:
         least_ms = 100 * self.native_s if self.job.is_one_process else 50
         while self._goes_on(run):
             rows = site.rows()
-            if any(row["place"] == NODE for row in rows.values()) and site.nodes[NODE].guest_count():
+            away = [pid for pid, row in rows.items() if row["place"] == NODE]
+            if min(len(away), site.nodes[NODE].guest_count()) >= self.job.least_guests:
                 return
-            busy = [pid for pid, row in rows.items() if row["cpu_ms"] >= least_ms and not processes.descendants(pid)]
+            busy = [pid for pid, row in rows.items()
+                    if row["cpu_ms"] >= least_ms and pid not in away and not processes.descendants(pid)]
             if busy and time.monotonic() > until:
                 command = site.cluster.start(self.stage.omxsup, "migrate", max(busy), NODE)
                 command.communicate(timeout=PATIENCE_S)
                 self.sent_by_command += command.returncode == 0
 
     def _judge(self, run):
-        # A pool waits for ever for a lost worker, so a loss ends the run.
-        while self._goes_on(run) and not LOSS.search(run.errors()):
+        while self._goes_on(run):
             pass
         outcome = run.outcome() if run.ends_within(0) else None
         if violations := flight_records.violations(self.stage.events):
             return Verdict(WRONG, "\n".join(violations))
-        if loss := LOSS.search(run.errors()):
-            return Verdict(LOST, loss[1].rpartition("no rollback is possible, because ")[2])
         if not outcome:
             waiting = map(processes.describe, processes.descendants())
             return Verdict(HANGING, "\n".join([run.errors()[-1000:], *waiting]))
+        if loss := LOSS.search(run.errors()):
+            if run.process.returncode != LOSS_STATUS:
+                return Verdict(WRONG, f"status {run.process.returncode} after {loss[0]}")
+            return Verdict(LOST, loss[1].rpartition("no rollback is possible, because ")[2])
         if differences := outcome.differences(self.native):
             return Verdict(WRONG, "\n".join([*differences, run.errors()[-1000:]]))
         return Verdict(FINISHED if RECOVERY.search(run.errors()) else MISSED)
