@@ -42,9 +42,8 @@ std::string_view take_name(std::string_view& path) {
 }
 
 // It fails wherever the kernel would have to ask a file system.
-UniqueFd find_in_cache(int directory, std::string_view path, LastLink last = LastLink::follow) {
+UniqueFd find_in_cache(int directory, std::string_view path) {
     open_how how{.flags = kPathOnly, .resolve = RESOLVE_CACHED};
-    if (last == LastLink::keep) how.flags |= O_NOFOLLOW;
     std::string relative(path.substr(std::min(path.find_first_not_of('/'), path.size())));
     return UniqueFd(static_cast<int>(syscall(SYS_openat2, directory, relative.c_str(), &how, sizeof how)));
 }
@@ -180,13 +179,13 @@ bool stat_without_event(const std::string& path, struct stat& facts, MountView& 
     return fstatat(directory.get(), &path[name], &facts, kFlags) == 0;
 }
 
-bool stat_from_cache(const std::string& path, struct stat& facts, LastLink last) {
+bool stat_from_cache(const std::string& path, struct stat& facts) {
     constexpr std::string_view kRoot = "/root/";
     const auto inner = path.starts_with("/proc/") ? path.find(kRoot) : std::string::npos;
     MountView mounts;
     auto root = inner == std::string::npos ? UniqueFd(open("/", kPathOnly))
                                            : find_local_file(path.substr(0, inner + kRoot.size()), mounts);
-    auto found = find_in_cache(root.get(), inner == std::string::npos ? path : path.substr(inner + kRoot.size()), last);
+    auto found = find_in_cache(root.get(), inner == std::string::npos ? path : path.substr(inner + kRoot.size()));
     return found && cached_stat(found.get(), facts);
 }
 

@@ -37,7 +37,7 @@ enum class LastLink : uint8_t { follow, keep };
 // The same, but it raises no inotify event for the file.
 bool stat_without_event(const std::string& path, struct stat&, MountView&, LastLink = LastLink::follow);
 // A served file's attributes as the kernel has cached them. It fails if the lookup would need a server.
-bool stat_from_cache(const std::string& path, struct stat&, LastLink = LastLink::follow);
+bool stat_from_cache(const std::string& path, struct stat&);
 // Whether nothing on the way to this absolute path is served. The file need not exist.
 bool is_local_path(const std::string& path);
 

@@ -46,7 +46,7 @@ class Task:
         path, lock = self.pick(self.files), f"lock 6 {self.pick(['flock', 'ofd', 'posix'])} write"
         change = self.pick(["pwrite 6 p 10 50", "ftruncate 6 70", "fchmod 6 0640", "fsync 6", lock])
         return self.pick([[f"write {path} w 50 {self.pick(['w', 'wa', 'wt'])}"], [f"chmod {path} 0600"],
-                          [f"open 6 {path} b", change, "read 6 99", "close 6"]])
+                          [f"truncate {path} 30"], [f"open 6 {path} b", change, "read 6 99", "close 6"]])
 
     def work_look(self):
         path = self.pick(self.files + self.links)
@@ -175,7 +175,6 @@ def conflicts():
         (emptied, [f"write {TRIAL}/older x 10 wa"], [f"cat {TRIAL}/older"]),
         (emptied, [f"correct {TRIAL}/older x 10 5"], [f"cat {TRIAL}/older"]),
         # These are effects even without the outsider.
-        ([*written, f"truncate {path} 30"], [f"stat {path}"], looks),
         ([f"rename {TRIAL}/older {path}"], [f"stat {path}"], looks),
         ([f"cat {TRIAL}/older", *emptied], [f"stat {TRIAL}/older"], [f"cat {TRIAL}/older"]),
         (["3*progress once"], [f"stat {path}"], looks)]

@@ -18,14 +18,16 @@ struct LoggedCalls {
     // False if the call would expose the guest.
     bool makes(uint32_t nr, const CallArgs& args, const std::function<void()>& meanwhile = [] {}) {
         const CallHead call{HomeTid(getpid()), nr, args};
-        const auto paths = paths_of({.nr = nr, .guest = args, .deputy = args},
-                                    [](uint64_t address) { return std::bit_cast<const char*>(address); });
+        const HomeCall made{.nr = nr, .guest = args, .deputy = args};
+        const auto memory = [](uint64_t address, size_t) { return std::bit_cast<const std::byte*>(address); };
+        const auto paths = paths_of(made, memory);
         const auto kind = class_of(nr, args);
         if (kind > CallClass::makes_thread && !undo.admit(context, call, kind, paths)) return false;
         meanwhile();
         result = syscall(nr, args[0], args[1], args[2], args[3], args[4]);
         if (result < 0) result = -errno;
-        return undo.complete(context, call.tid, result) && undo.note_lookups(context, call, paths, result);
+        return undo.complete(context, call.tid, result) &&
+               undo.note_lookups(context, call, paths, answer_of(made, result, memory));
     }
     bool writes(int fd) { return makes(SYS_write, {static_cast<uint64_t>(fd), std::bit_cast<uint64_t>(&"new"), 3}); }
 

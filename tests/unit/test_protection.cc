@@ -62,7 +62,7 @@ CarriedCalls standing_in(const CallHead& call) {
 }  // namespace
 
 TEST_CASE("a call that nobody has classified counts as an effect") {
-    for (uint32_t nr : {SYS_mknod, SYS_truncate, SYS_sendmsg, SYS_bind, SYS_wait4, SYS_fork, SYS_io_uring_enter, 9999})
+    for (uint32_t nr : {SYS_mknod, SYS_setuid, SYS_sendmsg, SYS_bind, SYS_wait4, SYS_fork, SYS_io_uring_enter, 9999})
         CHECK(class_of(nr, {}) == CallClass::barrier);
     CHECK(class_of(SYS_ioctl, {0, 0x12345}) == CallClass::barrier);
     CHECK(class_of(SYS_fcntl, {0, F_SETLEASE}) == CallClass::barrier);

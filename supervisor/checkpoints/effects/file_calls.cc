@@ -2,6 +2,7 @@
 
 #include <linux/fs.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 
 #include <algorithm>
 #include <filesystem>
@@ -43,6 +44,7 @@ constexpr auto kFileCalls = [] {
         {SYS_fchownat, changes_named_file, follow, 1, kAt, 4},
         {SYS_utime, changes_named_file, follow, 0}, {SYS_utimes, changes_named_file, follow, 0},
         {SYS_utimensat, changes_named_file, follow, 1, kAt, 3}, {SYS_setxattr, changes_named_file, follow, 0},
+        {SYS_truncate, changes_named_file, follow, 0},
         {SYS_unlink, removes_name, keep, 0}, {SYS_unlinkat, removes_name, keep, 1, kAt},
         {SYS_rmdir, removes_name, keep, 0},
         {SYS_rename, renames, keep, 0, kPlain, -1, 1}, {SYS_renameat, renames, keep, 1, kAt, -1, 3},
@@ -82,6 +84,18 @@ bool makes_read_only(uint32_t nr, const CallArgs& args) {
     if (nr == SYS_chmod || nr == SYS_fchmod || nr == SYS_creat) return !(args[1] & S_IWUSR);
     if (nr == SYS_fchmodat || (nr == SYS_open && (args[1] & O_CREAT))) return !(args[2] & S_IWUSR);
     return nr == SYS_openat && (args[2] & O_CREAT) && !(args[3] & S_IWUSR);
+}
+
+std::optional<struct stat> identity_and_size_in(const struct statx& facts) {
+    constexpr unsigned kNeeded = STATX_TYPE | STATX_INO | STATX_SIZE | STATX_MTIME;
+    if ((facts.stx_mask & kNeeded) != kNeeded) return std::nullopt;
+    struct stat plain{};
+    plain.st_dev = makedev(facts.stx_dev_major, facts.stx_dev_minor);
+    plain.st_ino = facts.stx_ino;
+    plain.st_mode = facts.stx_mode;
+    plain.st_size = static_cast<off_t>(facts.stx_size);
+    plain.st_mtim = {facts.stx_mtime.tv_sec, facts.stx_mtime.tv_nsec};
+    return plain;
 }
 
 std::string link_to_directory(HomeTid tid, int directory) {
@@ -133,13 +147,34 @@ int copied_descriptor(const CallHead& call) {
     return static_cast<int>(call.args[call.nr == SYS_sendfile ? 1 : 0]);
 }
 
-std::vector<CallPath> paths_of(const HomeCall& call, const std::function<const char*(uint64_t)>& text_at) {
+LookupAnswer answer_of(const HomeCall& call, int64_t result, const CallMemory& memory) {
+    LookupAnswer answer{.result = result};
+    const auto row = row_of_file_call(call.nr);
+    const size_t buffer_at = call.nr == SYS_statx ? 4 : static_cast<size_t>(row.path) + 1;
+    const auto buffer = [&](size_t bytes) { return result < 0 ? nullptr : memory(call.deputy.at(buffer_at), bytes); };
+    if (call.nr == SYS_stat || call.nr == SYS_lstat || call.nr == SYS_newfstatat) {
+        if (const auto* facts = buffer(sizeof(struct stat)))
+            std::memcpy(&answer.facts.emplace(), facts, sizeof(struct stat));
+    } else if (call.nr == SYS_statx) {
+        struct statx facts{};
+        if (const auto* given = buffer(sizeof facts)) std::memcpy(&facts, given, sizeof facts);
+        answer.facts = identity_and_size_in(facts);
+    } else if (call.nr == SYS_readlink || call.nr == SYS_readlinkat) {
+        const bool is_whole = result > 0 && result < static_cast<int>(call.guest.at(buffer_at + 1));
+        const auto bytes = static_cast<size_t>(result);
+        if (const auto* text = is_whole ? buffer(bytes) : nullptr) answer.link_target = as_text({text, bytes});
+        if (result == -EINVAL) answer.link_target = "";
+    }
+    return answer;
+}
+
+std::vector<CallPath> paths_of(const HomeCall& call, const CallMemory& memory) {
     const auto row = row_of_file_call(call.nr);
     std::vector<CallPath> paths;
     for (int index : {row.path, row.second_path}) {
         if (index < 0) break;
         const auto at = static_cast<size_t>(index);
-        const char* text = text_at(call.deputy.at(at));
+        const char* text = std::bit_cast<const char*>(memory(call.deputy.at(at), 1));
         if (!text || !*text) return {};
         const int directory = row.is_at ? static_cast<int>(call.guest.at(at - 1)) : AT_FDCWD;
         paths.push_back({directory, text, last_link_of(row, call.guest)});
@@ -152,7 +187,7 @@ std::vector<CallPath> paths_of(const CallHead& head, View body) {
     HeapArena arena;
     const auto call = decode_call(body, arena);
     if (!call || arena.has_partial_buffer()) return {};
-    return paths_of(*call, [&](uint64_t address) { return as_chars(arena.from(address)).data(); });
+    return paths_of(*call, [&](uint64_t address, size_t) { return arena.from(address).data(); });
 }
 
 // Programs take locks and consume inputs by making and removing names.
@@ -162,7 +197,7 @@ bool may_be_made_twice(uint32_t nr, const CallArgs& args) {
     const bool is_exclusive =
         (open_flags_of(nr, args).value_or(0) & O_EXCL) || (nr == SYS_renameat2 && static_cast<uint32_t>(args[4]));
     const bool is_listed = kind == opens || kind == changes_named_file || (kind >= renames && kind != locks);
-    return is_listed && !is_exclusive && !makes_read_only(nr, args);
+    return is_listed && nr != SYS_truncate && !is_exclusive && !makes_read_only(nr, args);
 }
 
 bool is_kernels_path(std::string_view path) {

@@ -16,7 +16,7 @@ enum class FileCall : uint8_t {
     none,
     looks_up,
     opens,
-    changes_named_file,  // Its attributes.
+    changes_named_file,  // Its attributes or its size.
     makes_name,          // A directory or a symbolic link.
     links,
     removes_name,
@@ -40,14 +40,25 @@ struct CallPath {
     [[nodiscard]] std::string absolute(HomeTid, bool has_own_root) const;
 };
 
+// What a call has told the guest about its path.
+struct LookupAnswer {
+    std::optional<int64_t> result;
+    std::optional<struct stat> facts;
+    std::optional<std::string> link_target;  // It is empty for a file that is no link.
+};
+
 FileCall file_call_of(uint32_t nr, const CallArgs&);
 std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs&);
 // The descriptor of the file that it changes, and for a copy that of the file that it reads.
 int changed_descriptor(const CallHead&);
 int copied_descriptor(const CallHead&);
 
-// `text_at` gives our pointer to a string of the call, or null. The result is empty if a path is bad.
-std::vector<CallPath> paths_of(const HomeCall&, const std::function<const char*(uint64_t)>& text_at);
+// Gives our pointer to so many bytes of a call's buffers, or null.
+using CallMemory = std::function<const std::byte*(uint64_t address, size_t bytes)>;
+
+LookupAnswer answer_of(const HomeCall&, int64_t result, const CallMemory&);
+// It is empty if a path is bad.
+std::vector<CallPath> paths_of(const HomeCall&, const CallMemory&);
 // For a call as it has come over the link.
 std::vector<CallPath> paths_of(const CallHead&, View body);
 

@@ -2,6 +2,8 @@
 
 #include <fcntl.h>
 #include <fmt/core.h>
+#include <linux/openat2.h>
+#include <sys/syscall.h>
 
 #include <algorithm>
 
@@ -16,6 +18,35 @@ namespace omx {
 namespace {
 
 FileId id_in(const struct stat& facts) { return {facts.st_dev, facts.st_ino}; }
+
+// The path of a process with a root of its own begins with that root's link in /proc.
+std::pair<std::string, std::string> split_at_root(const std::string& path) {
+    constexpr std::string_view kRoot = "/root/";
+    const auto at = path.starts_with("/proc/") ? path.find(kRoot) : std::string::npos;
+    if (at == std::string::npos) return {"/", path};
+    return {path.substr(0, at + kRoot.size()), path.substr(at + kRoot.size() - 1)};
+}
+
+// An absolute link leads back to `root`.
+UniqueFd find_below(int root, const std::string& path, LastLink last, uint64_t resolve) {
+    open_how how{.flags = O_PATH | O_CLOEXEC, .resolve = resolve | RESOLVE_IN_ROOT};
+    if (last == LastLink::keep) how.flags |= O_NOFOLLOW;
+    return UniqueFd(static_cast<int>(syscall(SYS_openat2, root, path.c_str(), &how, sizeof how)));
+}
+
+// It may wait for a file server.
+UniqueFd find_anywhere(const std::string& path, LastLink last) {
+    const auto [root, inner] = split_at_root(path);
+    if (root == "/")
+        return UniqueFd(open(path.c_str(), O_PATH | O_CLOEXEC | (last == LastLink::keep ? O_NOFOLLOW : 0)));
+    return find_below(UniqueFd(open(root.c_str(), O_PATH | O_CLOEXEC)).get(), inner, last, 0);
+}
+
+std::string link_target_of(int file) {
+    std::string target(PATH_MAX, '\0');
+    target.resize(static_cast<size_t>(std::max<ssize_t>(readlinkat(file, "", target.data(), target.size()), 0)));
+    return target;
+}
 
 std::unexpected<Error> changed_name(std::string_view path) {
     return fail(fmt::format("{} has changed since it was looked up", path));
@@ -35,6 +66,13 @@ NameLookups::Found NameLookups::found_in(const struct stat& facts) const {
 
 std::optional<NameLookups::Found> NameLookups::look(const Name& name, MountView& mounts) const {
     struct stat facts{};
+    if (const auto [root, inner] = split_at_root(name.path); root != "/") {
+        const auto directory = find_local_file(root, mounts);
+        const auto file = directory ? find_below(directory.get(), inner, name.last, RESOLVE_CACHED) : UniqueFd();
+        if (!file && errno == ENOENT) return Found();
+        if (file && mounts.of_descriptor(file.get()).is_served) return std::nullopt;
+        if (file && cached_stat(file.get(), facts)) return found_in(facts);
+    }
     if (stat_without_event(name.path, facts, mounts, name.last)) return found_in(facts);
     return errno == kServed ? std::nullopt : std::optional(Found());
 }
@@ -45,27 +83,28 @@ bool NameLookups::is_same(const Found& then, const Found& now) const {
     return written_.contains(then.id) ? then.id == now.id : then == now;
 }
 
-// Nobody can have heard of the guest's lookup yet, so what is there now is as good as what it has found.
+// Nobody can have heard of the guest's lookup yet, so what is there now is as good as what it has found. Of a served
+// name only the result of the call is known, to which a later call may add.
 void NameLookups::add(HomePid reader, const Lookup& lookup) {
     const auto known = names_.find(lookup.name);
-    if (known != names_.end()) {
-        known->second.is_for_a_change |= lookup.is_for_a_change;
-        if (known->second.is_for_a_change || lookup.exists == known->second.found.exists) return;
-    }
-    Record record{.is_for_a_change = lookup.is_for_a_change};
-    struct stat facts{};
-    MountView mounts{HomeTid(reader.value)};
-    if (!lookup.opened_file.empty() && cached_stat(lookup.opened_file, facts)) {
-        record.found = found_in(facts);
+    const Found* former = known == names_.end() ? nullptr : &known->second.found;
+    const bool tells_more = former && former->exists && former->id == FileId() &&
+                            (lookup.facts || (lookup.link_target && !former->link_target));
+    Record record{.is_for_a_change = lookup.is_for_a_change || (former && known->second.is_for_a_change)};
+    if (former) known->second.is_for_a_change = record.is_for_a_change;
+    if (former && !tells_more && (record.is_for_a_change || lookup.exists == former->exists)) return;
+    if (lookup.facts) {
+        record.found = found_in(*lookup.facts);
     } else if (lookup.exists != false) {
+        MountView mounts{HomeTid(reader.value)};
         const auto found = look(lookup.name, mounts);
-        const bool is_cached = !found && stat_from_cache(lookup.name.path, facts, lookup.name.last);
-        if (!found && !is_cached && !lookup.exists) return;
-        record.found = is_cached ? found_in(facts) : found.value_or(Found{.exists = true});
+        if (!found && !lookup.exists.has_value() && !lookup.link_target) return;
+        record.found = found.value_or(Found{.exists = true, .link_target = lookup.link_target});
         record.is_served = !found;
     }
+    if (tells_more && former->link_target) record.found.link_target = former->link_target;
     // A guest that waits for a name to appear or vanish has now seen what a second run will see.
-    if (known != names_.end() && known->second.found.exists == record.found.exists) return;
+    if (former && !tells_more && former->exists == record.found.exists) return;
     names_[lookup.name] = record;
     unseen_changes_.erase(lookup.name);
 }
@@ -180,13 +219,15 @@ Status NameLookups::check_served() const {
     struct stat facts{};
     for (const auto& [name, record] : names_) {
         if (!record.is_served) continue;
-        const int flags = name.last == LastLink::keep ? AT_SYMLINK_NOFOLLOW : 0;
-        const bool exists = fstatat(AT_FDCWD, name.path.c_str(), &facts, flags) == 0;
-        if (!is_same(record.found, exists ? found_in(facts) : Found())) return changed_name(name.path);
+        const auto file = find_anywhere(name.path, name.last);
+        auto now = file && fstat(file.get(), &facts) == 0 ? found_in(facts) : Found();
+        if (record.found.link_target) now.link_target = link_target_of(file.get());
+        if (!is_same(record.found, now) || now.link_target != record.found.link_target) return changed_name(name.path);
     }
     for (const auto& [id, listing] : listings_) {
         if (!listing.is_served) continue;
-        if (stat(listing.path.c_str(), &facts) < 0 || id_in(facts) != id || in_ns(facts.st_ctim) != listing.ctime_ns)
+        if (fstat(find_anywhere(listing.path, LastLink::follow).get(), &facts) < 0 || id_in(facts) != id ||
+            in_ns(facts.st_ctim) != listing.ctime_ns)
             return changed_listing(listing.path);
     }
     return {};

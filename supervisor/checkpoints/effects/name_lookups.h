@@ -24,8 +24,10 @@ public:
     };
     struct Lookup {
         Name name;
-        std::optional<bool> exists;    // If the result of the call tells.
-        std::string opened_file;       // The link in /proc of a descriptor that the call has made.
+        // These are what the result of the call tells.
+        std::optional<bool> exists;
+        std::optional<struct stat> facts;
+        std::optional<std::string> link_target;
         bool is_for_a_change = false;  // The call was to create, empty, rename or remove the name.
     };
 
@@ -62,8 +64,9 @@ public:
 private:
     struct Found {
         bool exists = false;
-        FileId id{};                      // It is zero if it is not known.
-        int64_t bytes = 0, mtime_ns = 0;  // Only of a regular file or a link.
+        FileId id{};                             // It is zero if it is not known.
+        int64_t bytes = 0, mtime_ns = 0;         // Only of a regular file or a link.
+        std::optional<std::string> link_target;  // Only if the id is not known at first.
 
         bool operator==(const Found&) const = default;
     };

@@ -38,6 +38,16 @@ std::span<const int> pair_made_by(DeputyThread& t, const HomeCall& call) {
     return ends ? std::span(std::bit_cast<const int*>(ends), kEnds) : std::span<const int>();
 }
 
+// A string in the slot ends with a NUL, or else the call has failed. The undo log has seen to chdir beforehand.
+bool note_lookups_of(DeputyThread& t, const HomeCall& call, int64_t result, UndoLog& undo,
+                     const UndoLog::Context& context) {
+    if (result == -EFAULT || result == -ENAMETOOLONG || call.nr == SYS_chdir) return true;
+    const auto memory = [&t](uint64_t address, size_t bytes) { return in_slot(t, address, bytes); };
+    const auto paths = paths_of(call, memory);
+    return paths.empty() ||
+           undo.note_lookups(context, {t.tid, call.nr, call.guest}, paths, answer_of(call, result, memory));
+}
+
 std::string exposure_by(uint32_t nr) {
     auto call = nr == SYS_futex ? "an access to shared memory" : fmt::format("{}()", call_name(nr));
     return fmt::format("it has made {} since its checkpoint", call);
@@ -271,12 +281,7 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
     if (!guest->epoch->checkpoint.calls.is_running(t.tid)) {
         const auto context = protections_.context_of(p, *guest);
         if (!undo.complete(context, t.tid, head.result, pair_made_by(t, call))) return expose_by(p, call.nr);
-        // A string in the slot ends with a NUL, or else the call has failed with EFAULT.
-        const auto text_at = [&](uint64_t address) { return std::bit_cast<const char*>(in_slot(t, address, 1)); };
-        const bool has_looked = head.result != -EFAULT && head.result != -ENAMETOOLONG && call.nr != SYS_chdir;
-        if (has_looked &&
-            !undo.note_lookups(context, {t.tid, call.nr, call.guest}, paths_of(call, text_at), head.result))
-            protections_.expose(p, std::string(kTooManyInputs));
+        if (!note_lookups_of(t, call, head.result, undo, context)) protections_.expose(p, std::string(kTooManyInputs));
         return;
     }
     // The node has yet to make such a call, so home's result cannot stand for it after a rollback.

@@ -99,7 +99,8 @@ bool UndoLog::note_input(const Context& context, int number, Descriptor& descrip
 }
 
 // A change also depends on its directory. ENOENT may mean that a program's interpreter or another path is missing.
-bool UndoLog::note_lookups(const Context& context, const CallHead& call, Paths paths, std::optional<int64_t> result) {
+bool UndoLog::note_lookups(const Context& context, const CallHead& call, Paths paths, const LookupAnswer& answer) {
+    const auto result = answer.result;
     const auto kind = file_call_of(call.nr, call.args);
     const bool opens_to_write = open_flags_of(call.nr, call.args).value_or(0) & (O_ACCMODE | O_CREAT | O_TRUNC);
     const bool is_change = kind > FileCall::opens || opens_to_write;
@@ -109,8 +110,12 @@ bool UndoLog::note_lookups(const Context& context, const CallHead& call, Paths p
                                    .is_for_a_change = is_change};
         if (result == -ENOENT && paths.size() == 1 && !is_exec) lookup.exists = false;
         if (result >= 0 && kind <= FileCall::opens) lookup.exists = true;
-        if (result >= 0 && kind == FileCall::opens)
-            lookup.opened_file = link_to_descriptor(context.pid, static_cast<int>(result.value_or(0)));
+        lookup.facts = answer.facts;
+        lookup.link_target = answer.link_target;
+        struct stat opened{};
+        const auto number = static_cast<int>(result.value_or(-1));
+        if (number >= 0 && kind == FileCall::opens && cached_stat(link_to_descriptor(context.pid, number), opened))
+            lookup.facts = opened;
         const std::string directory = std::filesystem::path(lookup.name.path).lexically_normal().parent_path();
         if (is_change && !inputs_.add_lookup(context.pid, context.has_own_root, {.name = {directory}})) return false;
         if (!inputs_.add_lookup(context.pid, context.has_own_root, std::move(lookup))) return false;
@@ -153,7 +158,7 @@ bool UndoLog::admit(const Context& context, const CallHead& call, CallClass kind
             });
         case CallClass::changes_process:
             // Afterwards a relative path would mean another directory.
-            if (!note_lookups(context, call, paths, std::nullopt) || !process_.admit(context.pid, call)) return false;
+            if (!note_lookups(context, call, paths, {}) || !process_.admit(context.pid, call)) return false;
             return expect(call, kind,
                           [this](const Context& now, int64_t) { return process_.has_hard_limits_of(now.pid); });
         default:

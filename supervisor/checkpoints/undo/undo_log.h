@@ -56,7 +56,7 @@ public:
     // False if the call has turned out to have such an effect. `pair` has the descriptors of a pipe or a socket pair.
     bool complete(const Context&, HomeTid, int64_t result, std::span<const int> pair = {});
     // For every call with paths, when it is complete. False if there are too many.
-    bool note_lookups(const Context&, const CallHead&, Paths, std::optional<int64_t> result);
+    bool note_lookups(const Context&, const CallHead&, Paths, const LookupAnswer&);
     // Another call has run, which may have changed any descriptor or taken a lock.
     void forget_descriptors();
 

@@ -259,8 +259,8 @@ bool UndoLog::admit_attributes(const CallHead& call, FileId id) {
     if (!own_names_.has(id)) return false;
     if (auto* written = changes_.find(id)) written->may_repeat &= may_be_made_twice(call.nr, call.args);
     return expect(call, CallClass::changes_file, [this, id](const Context&, int64_t) {
-        if (auto* written = changes_.find(id)) written->watch->explain_write();  // A new time counts as a write.
-        return own_names_.note_attributes(id);
+        auto* written = changes_.find(id);
+        return (!written || written->follow_change()) && own_names_.note_attributes(id);
     });
 }
 
