@@ -183,7 +183,7 @@ def case_a_compiler_begins_again_while_it_writes_its_output(ctx):
                  for n in range(1500))
     users_file(ctx, "unit.c", "".join(functions).encode())
     compiler = native_output(ctx, ["gcc", "-print-prog-name=cc1"]).decode().strip()
-    words = [compiler, "-quiet", "-O2", "unit.c", "-MD", "unit.d", "-o"]
+    words = [compiler, "-quiet", "-nostdinc", "-O2", "unit.c", "-MD", "unit.d", "-o"]
     native_output(ctx, [*words, "native.s"])
     in_work(ctx, "unit.d").unlink()
     output = in_work(ctx, "unit.s")

@@ -114,7 +114,8 @@ bool UndoLog::note_lookups(const Context& context, const CallHead& call, Paths p
         lookup.link_target = answer.link_target;
         struct stat opened{};
         const auto number = static_cast<int>(result.value_or(-1));
-        if (number >= 0 && kind == FileCall::opens && cached_stat(link_to_descriptor(context.pid, number), opened))
+        if (number >= 0 && class_of(call.nr, call.args) == CallClass::opens &&
+            cached_stat(link_to_descriptor(context.pid, number), opened))
             lookup.facts = opened;
         const std::string directory = std::filesystem::path(lookup.name.path).lexically_normal().parent_path();
         if (is_change && !inputs_.add_lookup(context.pid, context.has_own_root, {.name = {directory}})) return false;
