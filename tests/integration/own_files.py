@@ -90,6 +90,7 @@ def case_a_task_that_writes_its_own_files_begins_again(ctx):
 PROCESS = """
 import pwd, resource, select, socket, threading
 seen = [os.umask(0o27), os.getcwd(), resource.getrlimit(resource.RLIMIT_NOFILE), pwd.getpwuid(0).pw_name]
+seen.append(os.get_inheritable(0)); os.set_inheritable(0, False)
 resource.setrlimit(resource.RLIMIT_NOFILE, (200, seen[2][1])); os.mkdir('inner'); os.chdir('inner')
 for number in signal.SIGUSR1, signal.SIGTERM, signal.SIGCHLD, signal.SIGTRAP, signal.SIGRTMIN:
     seen.append(signal.signal(number, print))

@@ -67,8 +67,9 @@ CallClass of_fcntl(uint32_t command) {
         case F_DUPFD_CLOEXEC:
             return duplicates;
         case F_SETFD:
+            return sets_descriptor_flag;
         case F_SETFL:
-            return sets_flags;
+            return sets_file_flags;
         case F_SETPIPE_SZ:
         case F_ADD_SEALS:
             return uses_object;
@@ -80,7 +81,8 @@ CallClass of_fcntl(uint32_t command) {
 CallClass of_ioctl(const CallArgs& args) {
     const auto effect = effect_of_ioctl(args);
     if (effect == Effect::asks_terminal) return unrelated;
-    if (effect == Effect::sets_close_on_exec || static_cast<uint32_t>(args[1]) == FIONBIO) return sets_flags;
+    if (effect == Effect::sets_close_on_exec) return sets_descriptor_flag;
+    if (static_cast<uint32_t>(args[1]) == FIONBIO) return sets_file_flags;
     return effect == Effect::counts_input ? repeatable : barrier;
 }
 

@@ -13,8 +13,9 @@ enum class CallClass : uint8_t {
     opens,  // The following ones depend on their descriptor or file.
     closes,
     duplicates,
-    sets_flags,  // Of a descriptor or its open file.
-    reads_at,    // It reads or maps a file, and leaves the offset alone.
+    sets_descriptor_flag,
+    sets_file_flags,  // Of the open file, which others may share.
+    reads_at,         // It reads or maps a file, and leaves the offset alone.
     reads,
     seeks,  // It moves the offset by an amount that its result does not tell.
     writes,

@@ -332,7 +332,7 @@ bool CallGuard::defers_one_way_call(Thread& t, const CallHead& head, View body) 
         // Only a file that has just been opened is moved this way, and the offset may change later than now.
         CallHead judged{HomeTid(), head.nr, head.args};
         if (head.nr != SYS_openat &&
-            is_harmless(p, *guest, judged, head.nr == SYS_lseek ? CallClass::sets_flags : kind, body))
+            is_harmless(p, *guest, judged, head.nr == SYS_lseek ? CallClass::sets_file_flags : kind, body))
             return epoch.undo.complete(context, judged.tid, static_cast<int>(head.args[head.nr == SYS_dup2 ? 1 : 5])),
                    false;
     }

@@ -8,6 +8,7 @@
 
 #include "loader/os/cpu_usage.h"
 #include "loader/os/proc_fields.h"
+#include "loader/procfs/descriptor_info.h"
 
 namespace omx {
 namespace {
@@ -37,6 +38,13 @@ bool ProcessChanges::admit(HomePid pid, const CallHead& call) {
     return true;
 }
 
+bool ProcessChanges::admit_descriptor_flag(HomePid pid, int number) {
+    const DescriptorInfo info(pid, number);
+    if (info.text().empty()) return false;
+    closes_on_exec_.try_emplace(number, (info.flags() & O_CLOEXEC) != 0);
+    return true;
+}
+
 bool ProcessChanges::has_hard_limits_of(HomePid pid) const {
     return std::ranges::all_of(limits_, [pid](const auto& each) {
         rlimit now{};
@@ -48,6 +56,7 @@ void ProcessChanges::append(ProcessChanges later) {
     if (!umask_) umask_ = later.umask_;
     if (!directory_) directory_ = std::move(later.directory_);
     limits_.merge(later.limits_);
+    closes_on_exec_.merge(later.closes_on_exec_);
 }
 
 Status ProcessChanges::restore_limits(HomePid pid) const {

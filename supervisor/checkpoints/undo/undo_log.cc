@@ -189,7 +189,10 @@ bool UndoLog::admit_on_descriptor(const Context& context, const CallHead& call, 
                           (look_up(context, target) ? admit_close(context, target) : is_not_open(context, target));
             break;
         }
-        case CallClass::sets_flags:
+        case CallClass::sets_descriptor_flag:
+            return originals_.contains(number) ||
+                   (!originals_before_cut_.contains(number) && process_.admit_descriptor_flag(context.pid, number));
+        case CallClass::sets_file_flags:
             return descriptor->is_new;
         case CallClass::reads_at:
             return descriptor->kind < own_stream &&

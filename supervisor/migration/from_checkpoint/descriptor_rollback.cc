@@ -39,11 +39,9 @@ void plan_return(DeputyProcess& p, int number, UndoLog::Original original) {
     });
 }
 
-void plan_process_rollback(DeputyProcess& p, ProcessChanges changes) {
+void plan_directory_return(DeputyProcess& p, UniqueFd former) {
     auto& homecoming = *p.homecoming;
-    if (const auto mask = changes.umask()) plan_ops(homecoming, {op(SYS_umask, {*mask})});
-    auto directory = std::make_shared<UniqueFd>(changes.take_directory());
-    if (!*directory) return;
+    auto directory = std::make_shared<UniqueFd>(std::move(former));
     p.names_from.reset();
     plan_inbox(p);
     homecoming.work.emplace_back([&p, directory] { return send_to_inbox(p, std::array{directory->get()}); });
@@ -54,18 +52,8 @@ void plan_process_rollback(DeputyProcess& p, ProcessChanges changes) {
     });
 }
 
-}  // namespace
-
-void plan_descriptor_rollback(DeputyProcess& p, UndoLog::Restoration restoration) {
+void plan_returns(DeputyProcess& p, std::map<int, UndoLog::Original> originals) {
     auto& homecoming = *p.homecoming;
-    auto& originals = restoration.descriptors;
-    Errand closes;
-    for (const auto& [number, original] : originals)
-        closes.push_back(op(SYS_close, {as_argument(number)}, OMX_OP_MAY_FAIL));
-    plan_ops(homecoming, std::move(closes));
-    plan_process_rollback(p, std::move(restoration.process));
-    std::erase_if(originals, [](const auto& each) { return !each.second.file; });
-    if (originals.empty()) return;
     // Another process may have lowered the limit since they were closed. The last errand holds it until it has run.
     constexpr rlim_t kNumbersAbove = 4;
     int highest = originals.rbegin()->first;
@@ -75,6 +63,24 @@ void plan_descriptor_rollback(DeputyProcess& p, UndoLog::Restoration restoration
     homecoming.work.emplace_back([&homecoming, raised] {
         return Errand{op(SYS_close, {as_argument(std::exchange(homecoming.own_descriptor, -1))})};
     });
+}
+
+}  // namespace
+
+void plan_descriptor_rollback(DeputyProcess& p, UndoLog::Restoration restoration) {
+    auto& [originals, process] = restoration;
+    Errand closes;
+    for (const auto& [number, original] : originals)
+        closes.push_back(op(SYS_close, {as_argument(number)}, OMX_OP_MAY_FAIL));
+    plan_ops(*p.homecoming, std::move(closes));
+    if (auto directory = process.take_directory()) plan_directory_return(p, std::move(directory));
+    std::erase_if(originals, [](const auto& each) { return !each.second.file; });
+    if (!originals.empty()) plan_returns(p, std::move(originals));
+    Errand settings;
+    if (const auto mask = process.umask()) settings.push_back(op(SYS_umask, {*mask}));
+    for (const auto [number, closes_on_exec] : process.closes_on_exec())
+        settings.push_back(op(SYS_fcntl, {as_argument(number), F_SETFD, closes_on_exec ? FD_CLOEXEC : 0U}));
+    plan_ops(*p.homecoming, std::move(settings));
 }
 
 }  // namespace omx
