@@ -85,6 +85,13 @@ class MortalCluster:
             node.start()
         self.await_nodes()
 
+    def crash(self, name):
+        """Returns when the node's guests are recovered or lost. A file that one waits for must not appear before."""
+        def is_affected(row):
+            return row["place"] in (name, "?") or row["protection"] == "recovering"
+        self.nodes[name].kill()
+        await_value(lambda: list(filter(is_affected, self.rows().values())), [].__eq__, f"the guests to leave {name}")
+
     def await_nodes(self):
         await_value(self.cluster.usable_nodes, sorted(["head", *self.nodes]).__eq__, "all nodes")
 

@@ -107,7 +107,7 @@ def parent_fills_the_gap(ctx, act):
         await_size(ctx, result, 4)
         site.await_row(child, "its protection", protection="protected")
         let_parent_act(ctx, family)
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         family.next()
         expect_loss(ctx, family.job, "another process")
         ctx.expect(result.read_bytes() == b"AABB", result.read_bytes())
@@ -145,7 +145,7 @@ def case_a_parent_that_only_wakes_leaves_a_shared_log_protected(ctx):
         site.await_row(child, "its protection", protection="protected")
         let_parent_act(ctx, family)
         await_sleep(ctx, family.pid)
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         family.next()
         out = family.job.communicate(timeout=ctx.stage.timeout_s)[0]
         ctx.expect((family.job.returncode, out, log.read_bytes()) == (0, b"end\n", b"line"), (out, log.read_bytes()))
@@ -174,7 +174,7 @@ def case_a_reader_that_shares_its_input_always_survives(ctx):
         family.next()
         wait_until(ctx, lambda: offset_of(child, 9) == 2, "it does not read")
         let_parent_act(ctx, family)
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         family.next()
         ctx.expect((got := finish(ctx, family.job)) == b"b'12'\n", f"it has read {got!r}")
 
@@ -187,7 +187,7 @@ def case_a_process_that_reopens_its_log_stays_protected(ctx):
         for size in 6, 8:
             guest.next()
             await_size(ctx, log, size)
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         guest.next()
         finish(ctx, guest.job)
         ctx.expect(log.read_bytes() == b"old abab", log.read_bytes())
@@ -204,7 +204,7 @@ def case_a_command_of_a_waiting_shell_stays_protected(ctx):
         await_sleep(ctx, job.pid)
         in_work(ctx, "1").touch()
         await_size(ctx, log, 2)
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         in_work(ctx, "2").touch()
         finish(ctx, job)
         ctx.expect(log.read_bytes() == b"1234end\n", log.read_bytes())
@@ -257,7 +257,7 @@ def child_is_exposed_by(ctx, act):
         site.await_row(child, "its protection", protection="protected")
         let_parent_act(ctx, family)
         ctx.expect("accessed its memory" in (site.rows()[child]["exposed_by"] or ""), "the child is not exposed")
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         family.next()
         out = family.job.communicate(timeout=ctx.stage.timeout_s)[0]
         ctx.expect(out == b"", f"the child has gone on with {out!r}")
@@ -283,7 +283,7 @@ def case_a_guest_that_patches_its_own_code_is_recovered(ctx):
             site.send(job.pid, "lab7")
             for _ in range(10):
                 site.cluster.omxsup("checkpoint", job.pid)
-            site.nodes["lab7"].kill()
+            site.crash("lab7")
             in_work(ctx, mode).touch()
             ctx.expect((got := finish(ctx, job, 1)) == b"whole\n", got)
             site.nodes["lab7"].start()
@@ -308,7 +308,7 @@ def case_the_next_checkpoint_has_what_another_guest_has_written(ctx):
         site.send(family.pid, "lab7")
         let_parent_act(ctx, family)
         site.await_row(child, "its protection", protection="protected")
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         family.next()
         out = family.job.communicate(timeout=ctx.stage.timeout_s)[0]
         ctx.expect(out == b"42\n", f"the child has gone on with {out!r}")
@@ -337,7 +337,7 @@ def case_a_rollback_skips_no_record_of_a_shared_input(ctx):
         wait_until(ctx, lambda: offset_of(job.pid, 0) == 2, "they do not read")
         for pid in readers:
             site.await_row(pid, "its protection", protection="protected")
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         in_work(ctx, "stop").touch()
         ctx.expect((got := finish(ctx, job, 2)) == b"records 1 and 2\n", got)
 

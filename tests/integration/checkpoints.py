@@ -153,7 +153,7 @@ def survives_a_full_disk(ctx, site, disk):
     subprocess.run(["dd", "if=/dev/zero", f"of={disk}/filler", "bs=1M"], check=False, capture_output=True)
     ctx.expect("is full" in refusal(ctx, site, "checkpoint", guest.pid), "the full disk is not named")
     guest.is_now("protected")
-    site.nodes["lab7"].kill()
+    site.crash("lab7")
     guest.next()
     ctx.expect(finish(ctx, guest.job) == b"%d\n" % zlib.crc32(b"x" * 30 * MIB), "its memory has changed")
     (disk / "filler").unlink()
@@ -203,7 +203,7 @@ def case_a_node_without_checkpoints_leaves_the_first_one(ctx):
         guest = Steps(ctx, site, "print('done')", node="old")
         ctx.expect("takes no checkpoints" in refusal(ctx, site, "checkpoint", guest.pid), "the obstacle is not named")
         guest.is_now("protected")
-        site.nodes["old"].kill()
+        site.crash("old")
         guest.next()
         ctx.expect(finish(ctx, guest.job) == b"done\n", "its output has changed")
 

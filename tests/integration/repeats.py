@@ -32,7 +32,7 @@ def after_effects(ctx, at_home, away, mode="repeat", policy=""):
         guest.run_step()
         yield guest
         shown = site.rows()[guest.pid]["protection"]
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         guest.next()
         guest.out, guest.err = guest.job.communicate(timeout=ctx.stage.timeout_s)
         guest.status = guest.job.returncode
@@ -78,7 +78,7 @@ def case_the_terminal_says_that_output_appears_again(ctx):
         site.send(int(screen.read_line()), "lab7")
         in_work(ctx, "1").touch()
         screen.read_line()
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         in_work(ctx, "2").touch()
         shown = b"".join(screen.read_to_end()[1:])
         screen.job.communicate(timeout=ctx.stage.timeout_s)

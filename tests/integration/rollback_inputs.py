@@ -48,7 +48,7 @@ def case_a_rollback_is_refused_if_an_input_has_changed(ctx):
     def story(site, guest, change):
         site.nodes["lab7"].freeze()
         change()
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         guest.next()
         out, err = guest.job.communicate(b"", timeout=ctx.stage.timeout_s)
         ctx.expect(guest.job.returncode != 0 and out == b"" and b"rate has changed since it was read" in err,
@@ -60,7 +60,7 @@ def case_a_changed_input_brings_the_next_checkpoint_forward(ctx):
     def story(site, guest, change):
         change()
         wait_until(ctx, lambda: site.rows()[guest.pid]["protection"] == "protected", "it stays exposed")
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         guest.next()
         ctx.expect((got := finish(ctx, guest.job)) == b"2\n", f"it has computed with {got}")
     each_way(ctx, story, afterwards=COMPUTES_WHILE_WAITING)

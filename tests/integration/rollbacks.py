@@ -49,7 +49,7 @@ def case_signals_since_the_checkpoint_are_not_lost(ctx):
         site.nodes["lab7"].freeze()
         for number in 10, 40, 41:
             guest.job.send_signal(number)
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         guest.next()
         got = finish(ctx, guest.job)
         ctx.expect(got == b"1 10 40 41 41\n", f"it has got the signals {got!r}")
@@ -64,7 +64,7 @@ def case_a_read_that_the_supervisor_has_answered_is_not_skipped(ctx):
         guest.next()
         position = pathlib.Path(f"/proc/{guest.pid}/fdinfo/9")
         wait_until(ctx, lambda: position.read_text().split()[1] == "4", "it does not read")
-        site.nodes["lab7"].kill()
+        site.crash("lab7")
         guest.next()
         ctx.expect((got := finish(ctx, guest.job)) == b"b'Name:\\t'\n", f"it has read {got!r}")
 
@@ -150,7 +150,7 @@ def case_a_process_stays_protected_from_node_to_node(ctx):
                 site.send(pid, name)
         for pid in pids:
             site.await_row(pid, "its protection", place="lab8", protection="protected")
-        site.nodes["lab8"].kill()
+        site.crash("lab8")
         in_work(ctx, "stop").touch()
         finish(ctx, job, 2)
         for i in 1, 2:

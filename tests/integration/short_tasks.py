@@ -35,7 +35,7 @@ def start_task(ctx, site, *texts):
 
 
 def expect_recovery(ctx, site, job):
-    site.nodes["lab7"].kill()
+    site.crash("lab7")
     in_work(ctx, "go").touch()
     ctx.expect((out := finish(ctx, job, 2)) == b"0 1 0\n", f"its former actions were {out!r}")
 

@@ -280,7 +280,9 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
     auto& undo = guest->epoch->undo;
     if (!guest->epoch->checkpoint.calls.is_running(t.tid)) {
         const auto context = protections_.context_of(p, *guest);
-        if (!undo.complete(context, t.tid, head.result, pair_made_by(t, call))) return expose_by(p, call.nr);
+        // A second run would get the SIGPIPE of its own pipe twice, because signals are delivered again.
+        if (!undo.complete(context, t.tid, head.result, pair_made_by(t, call)) || head.result == -EPIPE)
+            return expose_by(p, call.nr);
         if (!note_lookups_of(t, call, head.result, undo, context)) protections_.expose(p, std::string(kTooManyInputs));
         return;
     }

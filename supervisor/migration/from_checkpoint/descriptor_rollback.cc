@@ -78,7 +78,7 @@ void plan_descriptor_rollback(DeputyProcess& p, UndoLog::Restoration restoration
     if (!originals.empty()) plan_returns(p, std::move(originals));
     Errand settings;
     if (const auto mask = process.umask()) settings.push_back(op(SYS_umask, {*mask}));
-    for (const auto [number, closes_on_exec] : process.closes_on_exec())
+    for (const auto& [number, closes_on_exec] : process.closes_on_exec())
         settings.push_back(op(SYS_fcntl, {as_argument(number), F_SETFD, closes_on_exec ? FD_CLOEXEC : 0U}));
     plan_ops(*p.homecoming, std::move(settings));
 }
