@@ -304,7 +304,8 @@ def case_a_guest_is_exposed_by_its_write_to_anothers_memory(ctx):
 def case_the_next_checkpoint_has_what_another_guest_has_written(ctx):
     with mortal_cluster(ctx, lab7=()) as site:
         family, child = start_family(ctx, site, f"{BOX}\n{COMPUTES_WHILE_WAITING}",
-                                     "copy(libc.process_vm_writev, ctypes.c_long(42))", "print(box.value)")
+                                     "copy(libc.process_vm_writev, ctypes.c_long(42))", "print(box.value)",
+                                     options=["--lost=exit"])
         site.send(family.pid, "lab7")
         let_parent_act(ctx, family)
         site.await_row(child, "its protection", protection="protected")

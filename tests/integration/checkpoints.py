@@ -105,16 +105,16 @@ def case_commands_show_a_checkpoint_and_a_recovery(ctx):
 
 def case_an_exposed_process_is_lost_with_the_reason(ctx):
     with mortal_cluster(ctx, lab7=()) as site:
-        guest = Steps(ctx, site, "kept.append(mmap.mmap(-1, 1 << 25)); os.mkdir('made')", "", options=["--grace=0"])
+        guest = Steps(ctx, site, "kept.append(mmap.mmap(-1, 1 << 25)); os.mkfifo('made')", "", options=["--grace=0"])
         guest.next()
-        wait_until(ctx, in_work(ctx, "made").exists, "it has not made its directory")
+        wait_until(ctx, in_work(ctx, "made").exists, "it has not made its FIFO")
         ctx.expect("shared memory" in refusal(ctx, site, "checkpoint", guest.pid), "the obstacle is not named")
         why = guest.is_now("exposed")["exposed_by"]
-        ctx.expect(why == "it has made mkdir() since its checkpoint, and it has shared memory beyond 512 KiB", why)
+        ctx.expect(why == "it has made mknodat() since its checkpoint, and it has shared memory beyond 512 KiB", why)
         shows(ctx, site, ["ps", "--long"], re.escape(f"(exposed: {why})"))
         shows(ctx, site, ["why", guest.pid], re.escape(f"would be lost with its node: {why}"))
         shows(ctx, site, ["top", "--once"], rf"{guest.pid} .* EXP ")
-        await_metrics(site, exposed_processes=1, **{'exposing_calls{call="mkdir"}': 1})
+        await_metrics(site, exposed_processes=1, **{'exposing_calls{call="mknodat"}': 1})
         site.nodes["lab7"].kill()
         err = guest.job.communicate(timeout=ctx.stage.timeout_s)[1].decode()
         ctx.expect(guest.job.returncode == 125 and f"no rollback is possible, because {why}" in err, err)

@@ -49,16 +49,15 @@ def case_a_task_that_sets_handlers_needs_no_checkpoint_and_pays_for_that_of_its_
         expect_recovery(ctx, site, job)
 
 
-def case_a_task_that_truncates_a_file_does_not_do_that_again(ctx):
+def case_a_task_does_not_empty_a_file_that_has_replaced_its_own(ctx):
     with mortal_cluster(ctx, lab7=()) as site:
         users_file(ctx, "result", b"")
         job, task = start_task(ctx, site, "draft")
+        users_file(ctx, "new", b"valuable")
+        in_work(ctx, "new").replace(in_work(ctx, "result"))
         stored = site.await_row(task, "its protection", protection="protected")["checkpoint_bytes"]
         ctx.expect(stored, "it counts as protected by its image")
         site.await_row(job.pid, "the protection of its shell", protection="protected")
-        site.cluster.omxsup("checkpoint", task)
-        users_file(ctx, "new", b"valuable")
-        in_work(ctx, "new").replace(in_work(ctx, "result"))
         expect_recovery(ctx, site, job)
         ctx.expect((got := in_work(ctx, "result").read_bytes()) == b"valuable", f"it has written {got!r}")
 

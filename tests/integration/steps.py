@@ -110,8 +110,9 @@ def lose(ctx, node):
 
 
 def has_died_with_its_node(journey):
+    lines = rb"omxsup: [^\n]+\n(omxsup: the job is cancelled because of the loss;[^\n]+\n)?"
     status, out, err = journey.end()
-    journey.expect((status, out) == (125, b"") and re.fullmatch(rb"omxsup: [^\n]+\n", err), f"{status} {out!r} {err!r}")
+    journey.expect((status, out) == (125, b"") and re.fullmatch(lines, err), f"{status} {out!r} {err!r}")
 
 
 def case_link_is_cut_at_every_step(ctx):

@@ -195,7 +195,7 @@ Status FileChanges::check_sharers() {
 // The file is best written again at the same offsets.
 bool FileChanges::keep(FileId id) {
     auto* file = find(id);
-    if (file && !file->may_repeat) return false;
+    if (file && !file->may_stay()) return false;
     if (file) file->is_kept = true;
     bool has_strict_offset = false;
     for (auto& offset : offsets_) {
@@ -211,7 +211,7 @@ bool FileChanges::keep(FileId id) {
 bool FileChanges::keep_own_files() {
     const auto is_own = [](const auto& each) { return each.second.content != WrittenFile::Content::appended; };
     auto own_files = written_ | std::views::filter(is_own);
-    if (!std::ranges::all_of(own_files, [](const auto& each) { return each.second.may_repeat; })) return false;
+    if (!std::ranges::all_of(own_files, [](const auto& each) { return each.second.may_stay(); })) return false;
     for (const auto& [id, file] : own_files) try_to_keep(id);
     return true;
 }

@@ -50,12 +50,14 @@ struct WrittenFile {
     // The time to go back to. There is none if earlier content is gone, because `make` would then trust the file.
     std::optional<timespec> modified, modified_before_cut;
     bool may_repeat = false;  // Every change so far may be made twice.
+    bool is_locked = false;   // The guest has taken a lock on it, and has not closed it since.
     bool is_kept = false;     // A rollback leaves the file alone.
     BeforeCut before_cut;
 
     // Whether the guest may do anything with the content.
     [[nodiscard]] bool is_own() const { return content != Content::appended && !before_cut.original && !is_kept; }
     [[nodiscard]] bool is_changed() const;
+    [[nodiscard]] bool may_stay() const { return may_repeat && !is_locked; }
     // These mean nothing while a call of the guest on the file is under way.
     [[nodiscard]] bool is_opened_by_others() const;
     [[nodiscard]] bool is_written_by_others() const;

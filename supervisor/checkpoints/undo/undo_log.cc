@@ -353,7 +353,7 @@ bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result, std:
     if (!node) return true;
     const auto& [call, kind, offset, written, position, is_repeated, on_success] = node.mapped();
     auto number = static_cast<int>(call.args[0]), made = static_cast<int>(result);
-    if (kind == CallClass::closes) known_.erase(number);
+    if (kind == CallClass::closes) complete_close(number);
     // The C library tries nscd's socket for each user's name. The kernel reports an error of a writeback only once.
     if (kind == CallClass::connects) return result == -ENOENT;
     if (kind == CallClass::syncs) return result >= 0 || result == -EINVAL;

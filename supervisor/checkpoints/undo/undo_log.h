@@ -157,6 +157,7 @@ private:
     bool admit_attributes(const CallHead&, FileId);
     bool admit_content_change(const Context&, const CallHead&, Descriptor&);
     bool complete_open(const Context&, int number);
+    void complete_close(int number);
     bool explain_own_open(const Context&, int number);
     WrittenFile* adopt(const Context&, int number, WrittenFile::Content, bool may_repeat);
     std::optional<FileId> own_name_at(const NamePlace&);

@@ -186,6 +186,16 @@ void UndoLog::forget_written(FileId id) {
     changes_.forget(id);
 }
 
+// Its locks end with its last descriptor of the file.
+void UndoLog::complete_close(int number) {
+    const auto closed = known_.extract(number);
+    if (!closed || changes_.is_empty()) return;
+    const auto id = closed.mapped().id;
+    if (std::ranges::contains(known_, id, [](const auto& each) { return each.second.id; })) return;
+    auto* written = changes_.find(id);
+    if (written && written->is_locked && written->is_own()) written->is_locked = written->is_opened_by_others();
+}
+
 // The guest has removed this name of its own. A file that has none left is the guest's alone, unless it was met before.
 bool UndoLog::drop_name(const NamePlace& place, FileId id) {
     own_names_.forget(place);
@@ -274,8 +284,14 @@ bool UndoLog::admit_content_change(const Context& context, const CallHead& call,
     if (descriptor.kind == Descriptor::Kind::own_file) return true;
     if (kind == FileCall::changes_attributes) return admit_attributes(call, descriptor.id);
     auto* written = changes_.find(descriptor.id);
-    if (!descriptor.is_new || !written || !written->is_own()) return false;
-    if (kind == FileCall::locks) written->may_repeat = false;
+    if (!descriptor.is_new) return false;
+    // HDF5 locks each file that it has emptied, which a repeated open may have done.
+    if (!written && kind == FileCall::locks && descriptor.is_rewritten) {
+        written = adopt(context, changed_descriptor(call), WrittenFile::Content::emptied, context.repeats_files);
+        if (written) written->modified.reset();
+    }
+    if (!written || !written->is_own()) return false;
+    written->is_locked |= kind == FileCall::locks;
     pending_[call.tid] = {.call = call, .kind = CallClass::changes_file, .written = written};
     return true;
 }
