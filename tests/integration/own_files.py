@@ -9,6 +9,7 @@ from delegations import users_file
 from harness.cluster import await_value
 from harness.mortal_nodes import mortal_cluster
 from harness.outcome import files_below
+from live_checkpoints import Marked
 from recovering import finish, in_work, native_output
 
 # Without checkpoints, only its image protects a task.
@@ -102,6 +103,18 @@ seen += [poller.poll(), os.read(reader, 3), far.recv(9), os.eventfd_read(counter
 
 def case_what_only_a_task_can_see_does_not_expose_it(ctx):
     expect_native_after_a_kill(ctx, PROCESS, "print(seen, os.read(reader, 9))")
+
+
+def case_a_task_that_has_moved_may_close_its_output(ctx):
+    with mortal_cluster(ctx, lab7=NODE) as site:
+        guest = Marked(ctx, site, "out = os.open('result', os.O_WRONLY | os.O_CREAT, 0o644); os.write(out, b'head ')",
+                       "os.write(out, b'rest'); os.close(out); time.sleep(0.5)", "print('done')", node=None)
+        guest.run_step()
+        site.send(guest.pid, "lab7")
+        guest.run_step()
+        guest.recover()
+        guest.next()
+        ctx.expect((finish(ctx, guest.job), in_work(ctx, "result").read_text()) == (b"done\n", "head rest"), "it differs")
 
 
 def case_a_task_whose_file_has_been_read_is_lost(ctx):

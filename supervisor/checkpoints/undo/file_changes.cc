@@ -144,6 +144,12 @@ TrackedOffset* FileChanges::track_offset(UniqueFd file, std::optional<FileHolder
                                                                 : offsets_.emplace_back(std::move(added)).get();
 }
 
+int64_t FileChanges::release_offset(int file, TrackedOffset* offset) {
+    const auto original = offset ? offset->original : offset_in(file);
+    std::erase_if(offsets_, [offset](const auto& each) { return each.get() == offset; });
+    return original;
+}
+
 WrittenFile* FileChanges::find(FileId id) {
     auto found = written_.find(id);
     if (found == written_.end()) return nullptr;

@@ -79,6 +79,8 @@ public:
     WrittenFile* track_content(int file, const struct stat&, PrivateFiles&, PrivateFiles::Origin);
     WrittenFile* find(FileId);
     void forget(FileId id) { written_.erase(id); }
+    // Gives up our copy of this open file. Returns the offset that it had at the checkpoint.
+    int64_t release_offset(int file, TrackedOffset*);
     [[nodiscard]] bool has_room() const { return written_.size() < kMostWrittenFiles; }
     // They share the open file, so a change to it can be taken back only until one of them runs. If it is open only
     // for writing, events and offsets show what they do, except during one of the guest's own writes.

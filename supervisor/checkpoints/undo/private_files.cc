@@ -18,6 +18,7 @@ void add_event(PrivateFiles::Uses& uses, uint32_t mask) {
     } else if (mask & (IN_OPEN | IN_CLOSE)) {
         uses.is_met |= uses.is_opened;
         uses.is_opened |= mask == IN_OPEN;
+        uses.is_closed |= mask != IN_OPEN;
     } else {
         uses.is_met = true;
     }

@@ -18,7 +18,8 @@ public:
     struct Uses {
         bool is_opened = false;  // Once, and nothing has been closed since.
         bool is_written = false;
-        bool is_met = false;  // In a way that nothing can explain any more.
+        bool is_closed = false;  // An open file of it has ended.
+        bool is_met = false;     // In a way that nothing can explain any more.
         FileId file{};
     };
     // It ends when this is destroyed.

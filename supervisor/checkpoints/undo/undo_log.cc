@@ -1,7 +1,6 @@
 #include "supervisor/checkpoints/undo/undo_log.h"
 
 #include <fcntl.h>
-#include <linux/kcmp.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -14,14 +13,11 @@
 #include "loader/os/local_files.h"
 #include "loader/os/task_status.h"
 #include "loader/procfs/descriptor_info.h"
-#include "supervisor/base/os/spare_descriptors.h"
 #include "supervisor/base/slow_io/parcel.h"
 #include "supervisor/process/open_files/container_procfs.h"
 
 namespace omx {
 namespace {
-
-bool can_write(int flags) { return (flags & O_ACCMODE) != O_RDONLY; }
 
 // A main thread that has exited shows no descriptors, although the others have them.
 bool is_not_open(const UndoLog::Context& context, int number) {
@@ -30,11 +26,6 @@ bool is_not_open(const UndoLog::Context& context, int number) {
 }
 
 std::string link_to_descriptor(HomePid pid, int number) { return fmt::format("/proc/{}/fd/{}", pid.value, number); }
-
-// As `make` and `xargs` hold the stdout of their tasks.
-bool is_held_by_parent(HomePid pid, int number, int copy) {
-    return syscall(SYS_kcmp, getpid(), parent_of(pid).value, KCMP_FILE, copy, number) == 0;
-}
 
 }  // namespace
 
@@ -196,7 +187,7 @@ bool UndoLog::admit_on_descriptor(const Context& context, const CallHead& call, 
             return descriptor->is_new;
         case CallClass::reads_at:
             return descriptor->kind < own_stream &&
-                   (call.nr != SYS_mmap || !(call.args[3] & MAP_SHARED) || !can_write(descriptor->flags));
+                   (call.nr != SYS_mmap || !(call.args[3] & MAP_SHARED) || !descriptor->can_write());
         case CallClass::reads:
         case CallClass::seeks:
             if (descriptor->kind == harmless_device || descriptor->is_own_object()) return true;
@@ -219,57 +210,6 @@ bool UndoLog::admit_on_descriptor(const Context& context, const CallHead& call, 
     }
     if (is_admitted) pending_[call.tid] = pending;
     return is_admitted;
-}
-
-// Our copy keeps a reader from seeing the end of a pipe, and a watcher from hearing that a file is written. It must
-// not keep a lock held, or a program from being executed.
-bool UndoLog::admit_close(const Context& context, int number) {
-    using enum Descriptor::Kind;
-    const auto& descriptor = known_.at(number);
-    if (auto found = obstacles(context); found.may_hold_lock || found.lacks_numbers) return false;
-    if (originals_.contains(number)) return true;
-    // The text that a reader of /proc is in the middle of belongs to the descriptor's number.
-    if (descriptor.kind == proc_file) return false;
-    const bool is_written = descriptor.kind == file && can_write(descriptor.flags);
-    if (context.must_be_certain && (descriptor.kind == other || can_write(descriptor.flags))) return false;
-    const DescriptorInfo info(context.pid, number);
-    if (info.text().empty() || !info.locks().empty() || kept_files_ >= FileChanges::kMostFiles ||
-        !can_spare_descriptor(WantedFor::copy))
-        return false;
-    auto copy = get_descriptor(context.pidfd, context.pid, number);
-    struct stat facts{};
-    if (!copy || (is_written && (!cached_stat(copy.get(), facts) || (facts.st_mode & S_IXUSR)))) return false;
-    // A named pipe or a device may serve others differently while it is open.
-    const bool is_pipe = link_of_descriptor(copy.get()).starts_with("pipe:");
-    if (descriptor.kind == other && !is_pipe && !is_held_by_parent(context.pid, number, copy.get())) return false;
-    kept_files_++;
-    originals_[number] = {.file = std::move(copy),
-                          .closes_on_exec = (info.flags() & O_CLOEXEC) != 0,
-                          .delays_close = descriptor.kind == other || (is_written && !context.repeats_files),
-                          .is_regular = descriptor.kind == file};
-    return true;
-}
-
-bool UndoLog::has_delayed_close(HomePid pid, const std::function<bool(const Original&)>& counts) const {
-    const auto is_delayed = [&](const auto& each) {
-        const auto& [number, original] = each;
-        return original.delays_close && counts(original) && !is_held_by_parent(pid, number, original.file.get());
-    };
-    return std::ranges::any_of(originals_, is_delayed) || std::ranges::any_of(originals_before_cut_, is_delayed);
-}
-
-bool UndoLog::may_delay_close() const {
-    const auto may_delay = [](const auto& each) { return each.second.delays_close; };
-    return std::ranges::any_of(originals_, may_delay) || std::ranges::any_of(originals_before_cut_, may_delay);
-}
-
-bool UndoLog::delays_close(HomePid pid) const {
-    return has_delayed_close(pid, [](const Original&) { return true; });
-}
-
-bool UndoLog::would_notice_delayed_close(HomePid pid, uint32_t nr, CallClass kind) const {
-    if (kind == CallClass::unrelated || kind == CallClass::closes || nr == SYS_rt_sigaction) return false;
-    return has_delayed_close(pid, [nr](const Original& each) { return !each.is_regular || may_notice_open_file(nr); });
 }
 
 bool UndoLog::admit_move(const Context& context, Pending& pending, Descriptor& descriptor) {
@@ -353,7 +293,7 @@ bool UndoLog::complete(const Context& context, HomeTid tid, int64_t result, std:
     if (!node) return true;
     const auto& [call, kind, offset, written, position, is_repeated, on_success] = node.mapped();
     auto number = static_cast<int>(call.args[0]), made = static_cast<int>(result);
-    if (kind == CallClass::closes) complete_close(number);
+    if (kind == CallClass::closes && !complete_close(context, number)) return false;
     // The C library tries nscd's socket for each user's name. The kernel reports an error of a writeback only once.
     if (kind == CallClass::connects) return result == -ENOENT;
     if (kind == CallClass::syncs) return result >= 0 || result == -EINVAL;
@@ -467,13 +407,12 @@ Status UndoLog::check_some(const Context& context, size_t most) {
 
 Result<UndoLog::Restoration> UndoLog::roll_back(const Context& context) {
     for (const auto& [number, descriptor] : known_)
-        if (auto* written = changes_.find(descriptor.id); written && can_write(descriptor.flags))
-            written->number = number;
+        if (auto* written = changes_.find(descriptor.id); written && descriptor.can_write()) written->number = number;
     // The guest may have closed the only open file, through which it has written.
     const auto borrow = [&](int number, FileId id) {
         auto copy = get_descriptor(context.pidfd, context.pid, number);
         for (const auto& [closed, original] : originals_)
-            if (original.file && cached_id_of(original.file.get()) == id)
+            if (original.file && !original.reopening && cached_id_of(original.file.get()) == id)
                 copy.reset(fcntl(original.file.get(), F_DUPFD_CLOEXEC, 0));
         return copy;
     };
@@ -486,6 +425,7 @@ Result<UndoLog::Restoration> UndoLog::roll_back(const Context& context) {
     OMX_TRY(own_names_.remove_all());
     // Another process may have opened a file in the instant before its removal.
     OMX_TRY(changes_.check_created_files());
+    OMX_TRY(reopen_closed_files());
     return Restoration{std::move(originals_), std::move(process_)};
 }
 

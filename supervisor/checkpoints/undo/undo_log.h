@@ -1,7 +1,7 @@
 // What a guest has done at home since its checkpoint, as far as that can be taken back
 // (docs/internals/checkpoints.md#the-undo-log). Each call is put to admit() before it runs, and to complete()
-// afterwards. undo_log.cc has the rules for descriptors, undo_log_files.cc those for the guest's own files, and
-// undo_log_repeats.cc those for the effects that stay at a rollback.
+// afterwards. undo_log.cc has the rules for descriptors, and undo_log_closes.cc those for closing them. Those for the
+// guest's own files are in undo_log_files.cc, and those for effects that stay at a rollback in undo_log_repeats.cc.
 #pragma once
 #include "protocol/syscalls/marshal.h"
 #include "protocol/wire/codec.h"
@@ -37,6 +37,12 @@ public:
         // Somebody may wait for the guest's close, which our copy delays.
         bool delays_close = false;
         bool is_regular = false;
+        // The open file has ended, and `file` has O_PATH. A rollback opens it again in this way.
+        struct Reopening {
+            int flags = 0;
+            int64_t offset = 0;
+        };
+        std::optional<Reopening> reopening;
     };
     // What the deputy has to restore.
     struct Restoration {
@@ -113,6 +119,7 @@ private:
         bool is_checked_for_sharers = false, is_input = false;
         TrackedOffset* offset = nullptr;
 
+        [[nodiscard]] bool can_write() const { return (flags & O_ACCMODE) != O_RDONLY; }
         [[nodiscard]] bool is_own_object() const { return kind == Kind::own_file || kind == Kind::own_stream; }
     };
     // It runs if the call has succeeded, and returns false if the call has had an effect after all.
@@ -141,11 +148,15 @@ private:
     bool rely_on_sharers(const Context&, int number, int copy);
     bool admit_on_descriptor(const Context&, const CallHead&, CallClass);
     bool admit_close(const Context&, int number);
+    bool complete_close(const Context&, int number);
+    bool let_close_happen(const Context&, int number, const Descriptor&);
     bool admit_move(const Context&, Pending&, Descriptor&);
     bool admit_write(const Context&, Pending&, Descriptor&);
     bool complete_object(const Context&, const CallHead&, int number);
     [[nodiscard]] bool is_under_way(const std::function<bool(const Pending&)>&) const;
     [[nodiscard]] bool has_delayed_close(HomePid, const std::function<bool(const Original&)>& counts) const;
+
+    Status reopen_closed_files();
 
     bool admit_open(const Context&, const CallHead&, Paths);
     bool admit_creation(const Context&, const CallHead&, const CallPath&);
@@ -157,7 +168,6 @@ private:
     bool admit_attributes(const CallHead&, FileId);
     bool admit_content_change(const Context&, const CallHead&, Descriptor&);
     bool complete_open(const Context&, int number);
-    void complete_close(int number);
     bool explain_own_open(const Context&, int number);
     WrittenFile* adopt(const Context&, int number, WrittenFile::Content, bool may_repeat);
     std::optional<FileId> own_name_at(const NamePlace&);

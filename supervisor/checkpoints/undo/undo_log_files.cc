@@ -186,16 +186,6 @@ void UndoLog::forget_written(FileId id) {
     changes_.forget(id);
 }
 
-// Its locks end with its last descriptor of the file.
-void UndoLog::complete_close(int number) {
-    const auto closed = known_.extract(number);
-    if (!closed || changes_.is_empty()) return;
-    const auto id = closed.mapped().id;
-    if (std::ranges::contains(known_, id, [](const auto& each) { return each.second.id; })) return;
-    auto* written = changes_.find(id);
-    if (written && written->is_locked && written->is_own()) written->is_locked = written->is_opened_by_others();
-}
-
 // The guest has removed this name of its own. A file that has none left is the guest's alone, unless it was met before.
 bool UndoLog::drop_name(const NamePlace& place, FileId id) {
     own_names_.forget(place);
