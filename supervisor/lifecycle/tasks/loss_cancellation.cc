@@ -24,6 +24,14 @@ LossCancellation::LossCancellation(const LossCancellationDeps& deps, const LossS
     if (auto root = scope_.is_whole_job() ? job_command_ : KnownProcess::of(scope_.root);
         root && !std::ranges::contains(tally_.detached(), *root))
         processes_.add(*root);
+    if (!scope_.is_whole_job()) {
+        const auto command = shell_command_of(scope_);
+        for (const auto child : command.children)
+            if (const auto process = KnownProcess::of(child);
+                process && !std::ranges::contains(tally_.detached(), *process))
+                processes_.add(*process);
+        if (command.feeds_shell) reading_shell_ = KnownProcess::of(scope_.shell);
+    }
     list_targets();
     force_commands();
 }
@@ -50,6 +58,8 @@ bool LossCancellation::advance() {
     const bool is_quiet = std::ranges::none_of(targets_, cleans_up);
     if (is_quiet || is_overdue) list_targets();
     if (!force_commands() && !is_overdue) return true;
+    // As after ^C, the shell then drops the command for which it reads.
+    if (const auto shell = std::exchange(reading_shell_, std::nullopt)) signal_process(*shell, SIGINT);
     const bool has_newcomers = terminate_newcomers();
     for (auto pid : std::exchange(lost_, {})) order(pid, ExitOrder::Kind::end_lost);
     if (!is_overdue) {

@@ -50,6 +50,7 @@ private:
     JobProcesses processes_;
     std::vector<Target> targets_;  // Each parent precedes its children.
     std::vector<HomePid> lost_;
+    std::optional<KnownProcess> reading_shell_;
 };
 
 }  // namespace omx

@@ -1,7 +1,13 @@
 #include "supervisor/lifecycle/tasks/loss_scope.h"
 
+#include <algorithm>
 #include <csignal>
+#include <map>
+#include <set>
 
+#include "loader/dump/held_files.h"
+#include "loader/os/cpu_usage.h"
+#include "loader/os/local_files.h"
 #include "loader/os/process_locks.h"
 #include "loader/os/task_stat.h"
 #include "loader/os/task_status.h"
@@ -27,7 +33,49 @@ LossScope command_of(HomePid shell, const Kinship& root) {
     return {shell, root.pid, root.group == shell ? HomePid() : root.group};
 }
 
+// The pipes without a name that a process has, and whether it writes to each.
+using Pipes = std::map<std::string, bool>;
+
+void add_pipes(HomePid pid, Pipes& pipes) {
+    const HomeTid thread(pid.value);
+    for (const auto& [name, number] : descriptors_unless_locked(thread))
+        if (name.starts_with("pipe:")) pipes[name] |= is_open_for_writing(thread, number);
+}
+
+void add_pipes_of_family(HomePid pid, Pipes& pipes) {
+    add_pipes(pid, pipes);
+    for (const auto child : children_of(pid)) add_pipes_of_family(child, pipes);
+}
+
 }  // namespace
+
+// The shell's own pipes connect nothing, because all its commands may have inherited them.
+ShellCommand shell_command_of(const LossScope& scope) {
+    Pipes of_shell, of_command;
+    add_pipes(scope.shell, of_shell);
+    std::map<HomePid, Pipes> others;
+    for (const auto child : children_of(scope.shell)) add_pipes_of_family(child, others[child]);
+    std::set<HomePid> groups{scope.group};
+    const auto connects = [&](const auto& pipe) {
+        return of_command.contains(pipe.first) && !of_shell.contains(pipe.first);
+    };
+    const auto is_part = [&](const auto& each) {
+        const auto group = kinship_of(each.first).group;
+        return each.first == scope.root || (group != scope.shell && groups.contains(group)) ||
+               std::ranges::any_of(each.second, connects);
+    };
+    ShellCommand command;
+    for (auto part = std::ranges::find_if(others, is_part); part != others.end();
+         part = std::ranges::find_if(others, is_part)) {
+        for (const auto& [name, writes] : part->second) of_command[name] |= writes;
+        groups.insert(kinship_of(part->first).group);
+        command.children.push_back(part->first);
+        others.erase(part);
+    }
+    for (const auto& [name, writes] : of_shell)
+        command.feeds_shell |= !writes && of_command.contains(name) && of_command.at(name);
+    return command;
+}
 
 Kinship kinship_of(HomePid pid) {
     const auto stat = stat_unless_locked(pid);

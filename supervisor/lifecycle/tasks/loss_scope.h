@@ -1,6 +1,7 @@
 // What a loss cancels: the whole job, or one command of an interactive shell in it (docs/internals/losses.md).
 #pragma once
 #include <functional>
+#include <vector>
 
 #include "supervisor/links/group/group_messages.h"
 
@@ -19,6 +20,13 @@ struct LossScope {
         return shell == other.shell && group == other.group && (group.value || root == other.root);
     }
 };
+
+// A command of a shell may have several process groups, as with `timeout` in a pipeline or with `<(...)`.
+struct ShellCommand {
+    std::vector<HomePid> children;  // Of the shell. Pipes or a process group connect them with the root.
+    bool feeds_shell = false;       // The shell itself reads their output, as from `$(...)`.
+};
+ShellCommand shell_command_of(const LossScope&);
 
 LossScope scope_of_loss(const Kinship& lost, HomePid job_command, const std::function<bool(HomePid)>& is_in_job);
 
