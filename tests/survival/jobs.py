@@ -24,10 +24,10 @@ FUNCTION = "int f{0}(int* a, int n) {{ int s = N; while (n--) s += a[n] * {0} % 
 WRITING_TASK = """import json, os, sys, tempfile
 number, rounds = map(int, sys.argv[1:])
 with tempfile.TemporaryDirectory(dir="out-sweep") as scratch, open(f"out-sweep/{number}.log", "w", 1) as log:
-    for step in range(rounds):
-        with open(f"{scratch}/state", "w") as state:
-            json.dump(sum(i * i % (number + step) for i in range(300_000)), state)
-        print("step", step, file=log)
+    with open(f"{scratch}/state", "w") as state:
+        for step in range(rounds):
+            print(json.dumps(sum(i * i % (number + step) for i in range(300_000))), file=state, flush=True)
+            print("step", step, file=log)
     os.rename(f"{scratch}/state", f"out-sweep/{number}.json")
 """
 # Each works on the file `data` or its like, and writes below out-sweep. {} stands for the number of the run.

@@ -87,7 +87,7 @@ bool makes_read_only(uint32_t nr, const CallArgs& args) {
 }
 
 std::optional<struct stat> identity_and_size_in(const struct statx& facts) {
-    constexpr unsigned kNeeded = STATX_TYPE | STATX_INO | STATX_SIZE | STATX_MTIME;
+    constexpr unsigned kNeeded = STATX_TYPE | STATX_MODE | STATX_INO | STATX_SIZE | STATX_MTIME;
     if ((facts.stx_mask & kNeeded) != kNeeded) return std::nullopt;
     struct stat plain{};
     plain.st_dev = makedev(facts.stx_dev_major, facts.stx_dev_minor);

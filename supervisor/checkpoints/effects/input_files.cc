@@ -79,13 +79,21 @@ bool InputFiles::add(HomePid reader, const std::string& link, const std::functio
     Input input{path, state, mount.is_served, !is_on_our_mount(found)};
     input.is_fresh = !has_distinct_ctime(facts);
     if (input.is_fresh) input.content = content_of(copy(), state.bytes);
-    if (!input.has_changed(reader, mounts)) inputs_.emplace(state.id, input);
-    return inputs_.size() <= kMostFiles;
+    if (input.has_changed(reader, mounts))
+        needed_.insert(state.id);
+    else
+        inputs_.emplace(state.id, input);
+    return inputs_.size() + needed_.size() <= kMostFiles;
 }
 
 bool InputFiles::add_lookup(HomePid reader, bool has_own_root, NameLookups::Lookup lookup) {
     auto& path = lookup.name.path;
-    if (!path.starts_with('/') || (is_no_input(path) && !lookup.is_for_a_change) || is_kernels_path(path)) return true;
+    // A link in /proc may lead to any file.
+    const bool leaves_kernel =
+        is_kernels_path(path) && lookup.facts && S_ISREG(lookup.facts->st_mode) && lookup.facts->st_size > 0;
+    if (leaves_kernel) needed_.insert({lookup.facts->st_dev, lookup.facts->st_ino});
+    if (!path.starts_with('/') || (is_no_input(path) && !lookup.is_for_a_change) || is_kernels_path(path))
+        return needed_.size() <= kMostFiles;
     if (has_own_root) path = below_root_of(reader, path);
     lookups_.add(reader, lookup);
     lookups_before_cut_.update(reader, lookup);
@@ -113,14 +121,17 @@ void InputFiles::ignore(FileId id) {
     lookups_.note_written(id);
 }
 
-void InputFiles::note_created(FileId id) {
+bool InputFiles::note_created(FileId id) {
+    if (inputs_.contains(id) || lookups_.has_found(id) || lookups_before_cut_.has_found(id)) return false;
     ignore(id);
     lookups_before_cut_.note_created(id);
     lookups_.note_created(id);
+    return true;
 }
 
 void InputFiles::forget_created(FileId id) {
     ignored_.erase(id);
+    needed_.erase(id);
     lookups_before_cut_.forget_created(id);
     lookups_.forget_created(id);
 }
@@ -132,7 +143,8 @@ void InputFiles::forget_name(HomePid reader, bool has_own_root, const std::strin
 }
 
 bool InputFiles::is_needed(FileId id) const {
-    return inputs_.contains(id) || ignored_.contains(id) || lookups_.has_found(id) || lookups_before_cut_.has_found(id);
+    return inputs_.contains(id) || ignored_.contains(id) || needed_.contains(id) || lookups_.has_found(id) ||
+           lookups_before_cut_.has_found(id);
 }
 
 bool InputFiles::is_as_found(const struct stat& facts) const {

@@ -30,10 +30,13 @@ public:
     // The guest changes this file itself, and the undo log answers for that.
     void ignore(FileId);
     // The same for a file that it has created, until its inode number is free again.
-    void note_created(FileId);
+    // False if an input has had that number, and so is gone.
+    bool note_created(FileId);
     void forget_created(FileId);
     // The guest replaces or removes what is there, and that stays at a rollback.
     void forget_name(HomePid reader, bool has_own_root, const std::string& path);
+    // For a use that has no record to compare, such as a mapping in the checkpoint.
+    void note_needed(FileId id) { needed_.insert(id); }
     // Whether a second run may depend on the file's content, size or time.
     [[nodiscard]] bool is_needed(FileId) const;
     // False if another process has changed the file since the guest has seen it.
@@ -51,7 +54,7 @@ public:
     // afterwards.
     std::optional<Status> check_for_rollback(HomePid reader);
 
-    OMX_FIELDS(inputs_, ignored_, lookups_)
+    OMX_FIELDS(inputs_, ignored_, needed_, lookups_)
 
 private:
     struct State {
@@ -87,7 +90,7 @@ private:
     void ask_servers(HomePid reader);
 
     std::map<FileId, Input> inputs_;
-    std::set<FileId> ignored_;
+    std::set<FileId> ignored_, needed_;
     NameLookups lookups_, lookups_before_cut_;
     FileId checked_to_{};
     std::shared_ptr<ServedCheck> served_check_;

@@ -60,8 +60,11 @@ std::unexpected<Error> changed_listing(std::string_view path) {
 
 NameLookups::Found NameLookups::found_in(const struct stat& facts) const {
     if (created_.contains(id_in(facts))) return {};
-    if (!S_ISREG(facts.st_mode) && !S_ISLNK(facts.st_mode)) return {.exists = true, .id = id_in(facts)};
-    return {.exists = true, .id = id_in(facts), .bytes = facts.st_size, .mtime_ns = in_ns(facts.st_mtim)};
+    Found found{.exists = true, .id = id_in(facts), .mode = facts.st_mode};
+    if (!S_ISREG(facts.st_mode) && !S_ISLNK(facts.st_mode)) return found;
+    found.bytes = facts.st_size;
+    found.mtime_ns = in_ns(facts.st_mtim);
+    return found;
 }
 
 std::optional<NameLookups::Found> NameLookups::look(const Name& name, MountView& mounts) const {
@@ -169,7 +172,8 @@ void NameLookups::append(NameLookups later) {
 }
 
 bool NameLookups::has_found(FileId id) const {
-    return std::ranges::any_of(names_, [&](const auto& each) { return each.second.found.id == id; });
+    return listings_.contains(id) ||
+           std::ranges::any_of(names_, [&](const auto& each) { return each.second.found.id == id; });
 }
 
 bool NameLookups::is_as_found(const struct stat& facts) const {

@@ -64,7 +64,8 @@ public:
 private:
     struct Found {
         bool exists = false;
-        FileId id{};                             // It is zero if it is not known.
+        FileId id{};  // It is zero if it is not known.
+        mode_t mode = 0;
         int64_t bytes = 0, mtime_ns = 0;         // Only of a regular file or a link.
         std::optional<std::string> link_target;  // Only if the id is not known at first.
 

@@ -82,6 +82,7 @@ bool CallGuard::may_overtake_output(Process& p, Protection& guest, const CallHea
 }
 
 bool CallGuard::admit_action(const Process& p, Protection& guest, int signal) const {
+    if (signal == SIGKILL || signal == SIGSTOP) return true;  // The call fails.
     auto& epoch = present(guest.epoch);
     bool can_restore = guest.mode != RecoverMode::always;
     epoch.for_each_point([&](RollbackPoint& point) { can_restore &= point.checkpoint.actions.can_restore(signal); });

@@ -81,8 +81,16 @@ Epoch Epoch::awaiting_pages(Checkpoint from, std::optional<Epoch> previous) {
     if (!previous) return epoch;
     epoch.undo = std::move(previous->undo);
     epoch.undo.cut();
+    epoch.note_mapped_files();
     epoch.previous_ = std::move(static_cast<RollbackPoint&>(*previous));
     return epoch;
+}
+
+// A rollback maps them again.
+void Epoch::note_mapped_files() {
+    for (const auto& key : checkpoint.image.files) undo.inputs().note_needed({key.device, key.inode});
+    for (const auto& file : checkpoint.files)
+        if (const auto id = file ? cached_id_of(file->get()) : std::nullopt) undo.inputs().note_needed(*id);
 }
 
 void Epoch::on_last_page() {

@@ -52,7 +52,7 @@ struct RollbackPoint {
 // The previous checkpoint protects it meanwhile, if it had one.
 class Epoch : public RollbackPoint {
 public:
-    using RollbackPoint::RollbackPoint;
+    explicit Epoch(Checkpoint from) : RollbackPoint(std::move(from)) { note_mapped_files(); }
     static Epoch awaiting_pages(Checkpoint, std::optional<Epoch> previous);
 
     void on_last_page();
@@ -76,6 +76,8 @@ public:
     HeldOutput output;
 
 private:
+    void note_mapped_files();
+
     bool awaits_pages_ = false;
     std::optional<RollbackPoint> previous_;
 };

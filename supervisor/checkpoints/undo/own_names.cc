@@ -6,7 +6,9 @@
 #include <algorithm>
 #include <cstdio>
 #include <filesystem>
+#include <set>
 
+#include "loader/dump/held_files.h"
 #include "loader/os/automounts.h"
 #include "loader/os/local_files.h"
 #include "supervisor/base/os/spare_descriptors.h"
@@ -145,6 +147,26 @@ Status OwnNames::check() const {
         if (!is_unchanged(entry) || (S_ISDIR(entry.facts.st_mode) && !has_only_own_names(entry)))
             return used_by_others(entry.place);
     return {};
+}
+
+Status OwnNames::check_visitors(HomePid owner) const {
+    std::set<FileId> directories;
+    std::set<std::string> paths;
+    for (const auto& [key, entry] : names_) {
+        if (!S_ISDIR(entry.facts.st_mode)) continue;
+        directories.insert(entry.id());
+        paths.insert(link_of_descriptor(entry.path.get()));
+    }
+    const auto is_visitor = [&](HomePid pid) {
+        struct stat facts{};
+        if (pid == owner || pid.value == getpid()) return false;
+        const auto is_directory = [&](const auto& descriptor) { return paths.contains(descriptor.first); };
+        return (cached_stat(fmt::format("/proc/{}/cwd", pid.value), facts) &&
+                directories.contains({facts.st_dev, facts.st_ino})) ||
+               std::ranges::any_of(descriptors_unless_locked(HomeTid(pid.value)), is_directory);
+    };
+    if (directories.empty() || search_holders(is_visitor) == HolderSearch::none) return {};
+    return fail(fmt::format("another process uses {}, or another directory that it has made", *paths.begin()));
 }
 
 // No call removes a name only if it leads to a certain file. So the name is first moved out of everybody's reach, and

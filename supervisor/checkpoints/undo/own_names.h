@@ -56,7 +56,9 @@ public:
     [[nodiscard]] bool is_empty() const { return names_.empty(); }
     [[nodiscard]] std::vector<FileId> files() const;
     [[nodiscard]] Status check() const;
-    // For a rollback, after `check`.
+    // Searches /proc for a process that is in one of the directories, or has it open.
+    [[nodiscard]] Status check_visitors(HomePid owner) const;
+    // For a rollback, after these checks.
     Status remove_all();
 
 private:

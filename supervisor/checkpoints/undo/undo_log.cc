@@ -419,6 +419,7 @@ Result<UndoLog::Restoration> UndoLog::roll_back(const Context& context) {
     if (const auto intrusion = changes_.find_intrusion(true)) return fail(intrusion->what);
     release_kept_files();
     OMX_TRY(own_names_.check());
+    OMX_TRY(own_names_.check_visitors(context.pid));
     OMX_TRY(process_.restore_limits(context.pid));
     OMX_TRY(changes_.roll_back(borrow));
     release_kept_files();

@@ -5,6 +5,7 @@
 #include <sys/syscall.h>
 
 #include "loader/dump/original_files.h"
+#include "protocol/base/file_systems.h"
 #include "supervisor/base/os/file_lease.h"
 #include "supervisor/checkpoints/undo/undo_log.h"
 
@@ -33,6 +34,14 @@ std::optional<struct stat> look_at(const UndoLog::Context& context, const CallHe
 std::optional<NamePlace> place_of_path(const UndoLog::Context& context, const CallHead& call, const CallPath& path) {
     MountView mounts(call.tid);
     return NamePlace::of(path.through_proc(call.tid, context.has_own_root), mounts);
+}
+
+// Reads of such a file are not recorded.
+bool may_be_system_file(const UndoLog::Context& context, const CallHead& call, const CallPath& path) {
+    MountView mounts(call.tid);
+    const auto file = find_local_file(path.through_proc(call.tid, context.has_own_root), mounts);
+    return !file || is_system_path(link_of_descriptor(file.get())) ||
+           is_system_path(path.absolute(call.tid, context.has_own_root));
 }
 
 bool is_missing_error(int error) { return error == ENOENT || error == ENOTDIR; }
@@ -133,6 +142,7 @@ WrittenFile* UndoLog::adopt(const Context& context, int number, WrittenFile::Con
 bool UndoLog::admit_creation(const Context& context, const CallHead& call, const CallPath& path) {
     const auto place = place_of_path(context, call, path);
     if (!place) return is_missing_error(errno) && expect_failure(call);
+    if (faccessat(place->directory->get(), ".", W_OK, AT_EACCESS) < 0) return expect_failure(call);
     // A dangling link would lead the call to another place.
     if (!place->is_free() || !own_names_.has_room_at(*place) || !changes_.has_room()) return false;
     inputs_.before_change_in(place->directory->get());
@@ -143,7 +153,7 @@ bool UndoLog::admit_creation(const Context& context, const CallHead& call, const
         const auto* written = adopt(now, number, WrittenFile::Content::created, may_repeat);
         if (!known_.contains(number)) return false;
         const auto id = known_.at(number).id;
-        inputs_.note_created(id);
+        if (!inputs_.note_created(id)) return false;
         if (written) return own_names_.add(place, id);
         return may_repeat && keep_opened(number, name, true);
     });
@@ -155,7 +165,7 @@ bool UndoLog::admit_emptying(const Context& context, const CallHead& call, const
     const auto id = id_of_facts(facts);
     const auto* known = changes_.find(id);
     const bool loses_content = known ? known->original > 0 : facts.st_size > 0;
-    if (loses_content && (known || inputs_.is_needed(id))) return false;
+    if (loses_content && (known || inputs_.is_needed(id) || may_be_system_file(context, call, path))) return false;
     if (known ? known->is_kept || known->is_written_by_others() : !changes_.has_room()) return false;
     const bool may_lease = facts.st_uid == geteuid() || geteuid() == 0;
     if (!may_lease || !inputs_.is_as_found(facts)) return false;
@@ -220,8 +230,7 @@ bool UndoLog::admit_new_name(const Context& context, const CallHead& call, Paths
         const auto facts = place.look();
         if (!facts || S_ISREG(facts->st_mode) != linked.has_value()) return false;
         const auto id = linked.value_or(id_of_facts(*facts));
-        inputs_.note_created(id);
-        return own_names_.add(place, id);
+        return (linked || inputs_.note_created(id)) && own_names_.add(place, id);
     });
 }
 

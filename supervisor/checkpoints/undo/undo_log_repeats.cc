@@ -70,7 +70,7 @@ bool UndoLog::admit_repeated_open(const Context& context, const CallHead& call, 
     return expect(call, CallClass::opens, [this, name, is_known, empties](const Context& now, int64_t result) {
         const auto number = static_cast<int>(result);
         const auto* descriptor = add_opened(now, number);
-        if (descriptor && !is_known) inputs_.note_created(descriptor->id);
+        if (descriptor && !is_known && !inputs_.note_created(descriptor->id)) inputs_.ignore(descriptor->id);
         return descriptor && keep_opened(number, name, empties);
     });
 }
