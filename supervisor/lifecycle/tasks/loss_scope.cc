@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <csignal>
 #include <map>
+#include <ranges>
 #include <set>
 
 #include "loader/dump/held_files.h"
@@ -49,20 +50,23 @@ void add_pipes_of_family(HomePid pid, Pipes& pipes) {
 
 }  // namespace
 
-// The shell's own pipes connect nothing, because all its commands may have inherited them.
+// All commands may have inherited the shell's own pipes, so these connect only if they bring it the command's output.
 ShellCommand shell_command_of(const LossScope& scope) {
     Pipes of_shell, of_command;
     add_pipes(scope.shell, of_shell);
     std::map<HomePid, Pipes> others;
     for (const auto child : children_of(scope.shell)) add_pipes_of_family(child, others[child]);
     std::set<HomePid> groups{scope.group};
-    const auto connects = [&](const auto& pipe) {
-        return of_command.contains(pipe.first) && !of_shell.contains(pipe.first);
+    const auto feeds_shell = [&](const std::string& pipe) {
+        return of_command.contains(pipe) && of_command.at(pipe) && of_shell.contains(pipe) && !of_shell.at(pipe);
+    };
+    const auto connects = [&](const std::string& pipe) {
+        return feeds_shell(pipe) || (of_command.contains(pipe) && !of_shell.contains(pipe));
     };
     const auto is_part = [&](const auto& each) {
         const auto group = kinship_of(each.first).group;
         return each.first == scope.root || (group != scope.shell && groups.contains(group)) ||
-               std::ranges::any_of(each.second, connects);
+               std::ranges::any_of(std::views::keys(each.second), connects);
     };
     ShellCommand command;
     for (auto part = std::ranges::find_if(others, is_part); part != others.end();
@@ -72,8 +76,7 @@ ShellCommand shell_command_of(const LossScope& scope) {
         command.children.push_back(part->first);
         others.erase(part);
     }
-    for (const auto& [name, writes] : of_shell)
-        command.feeds_shell |= !writes && of_command.contains(name) && of_command.at(name);
+    command.feeds_shell = std::ranges::any_of(std::views::keys(of_shell), feeds_shell);
     return command;
 }
 
