@@ -139,10 +139,16 @@ def case_a_loss_ends_only_one_command_of_an_interactive_shell(ctx):
     for shell in ["bash", "--norc"], ["dash"]:
         terminal = Terminal(ctx.stage, [ctx.stage.omxsup, "run", "--on", address, *UNPROTECTED, *shell, "-i"])
         terminal.play([("exec 3>&1; sleep 1000 & echo other=$!.\n", "", r"other=\d+\.")])
-        for command in f"{HALF} | sh -c \"trap 'exit 0' TERM; cat; cat </dev/tty\"", f"x=$({HALF} | sort)":
-            terminal.play([(command.replace("$$", "pid=$$.") + "; echo status=$?\n", "", r"pid=\d+\.")])
+        # A shell that reads the output itself drops its line, as after ^C.
+        commands = {f"{HALF} | sh -c \"trap 'exit 0' TERM; cat; cat </dev/tty\"": 125, f"x=$({HALF} | sort)": 130}
+        if shell[0] == "bash":
+            commands |= {f"{HALF} | timeout 1000 sort": 125, f"sort <({HALF})": 130}
+        for command, status in commands.items():
+            terminal.play([(command.replace("$$", "pid=$$.") + "\n", "", r"pid=\d+\.")])
             kill_guest(int(re.findall(rb"pid=(\d+)\.", terminal.said)[-1]))
-            ctx.expect(terminal.wait_for("status=125"), terminal.transcript())
+            ctx.expect(terminal.wait_for(r"(?s)is cancelled.*[$#] "), terminal.transcript())
+            terminal.play([("echo status=$?.\n", "", r"status=\d+\.")])
+            ctx.expect(terminal.said[:terminal.seen].endswith(b"status=%d." % status), terminal.transcript())
         other = int(re.search(rb"other=(\d+)\.", terminal.said)[1])
         ctx.expect(not processes.has_ended(other), f"another command of {shell} has ended")
         terminal.play([("kill $!; wait; echo done=$?; exit 7\n", "", r"done=\d")])

@@ -89,12 +89,13 @@ def case_a_task_that_writes_its_own_files_begins_again(ctx):
 
 
 PROCESS = """
-import pwd, resource, select, socket, threading
+import ctypes, pwd, resource, select, socket, threading
 seen = [os.umask(0o27), os.getcwd(), resource.getrlimit(resource.RLIMIT_NOFILE), pwd.getpwuid(0).pw_name]
 seen.append(os.get_inheritable(0)); os.set_inheritable(0, False)
 resource.setrlimit(resource.RLIMIT_NOFILE, (200, seen[2][1])); os.mkdir('inner'); os.chdir('inner')
 for number in signal.SIGUSR1, signal.SIGTERM, signal.SIGCHLD, signal.SIGTRAP, signal.SIGRTMIN:
     seen.append(signal.signal(number, print))
+seen.append(ctypes.CDLL(None).signal(signal.SIGKILL, 1))
 seen += [signal.signal(signal.SIGHUP, signal.SIG_IGN), signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR2])]
 reader, writer = os.pipe(); near, far = socket.socketpair(); counter = os.eventfd(3); poller = select.epoll()
 poller.register(reader); threading.Thread(target=os.write, args=(writer, b'own pipe')).start(); near.send(b'pair')
@@ -123,6 +124,30 @@ def case_a_task_whose_file_has_been_read_is_lost(ctx):
         in_work(ctx, "result").read_text()
         task.is_lost("another process has opened")
         ctx.expect(in_work(ctx, "result").read_text() == "half", "what has been read is taken back")
+
+
+def case_a_directory_stays_if_another_process_is_in_it(ctx):
+    with mortal_cluster(ctx, lab7=NODE) as site:
+        task = Task(ctx, site, "os.mkdir('out')")
+        visitor = ctx.stage.start(["sh", "-c", "cd out && echo && read line; echo >result"], stdin=subprocess.PIPE,
+                                  stdout=subprocess.PIPE)
+        visitor.stdout.readline()
+        task.is_lost("another process uses")
+        visitor.communicate()
+        ctx.expect(in_work(ctx, "out/result").exists(), "the other process has lost its directory")
+
+
+def case_a_guest_that_empties_a_file_of_its_checkpoint_is_not_rolled_back(ctx):
+    users_file(ctx, "data", b"data")
+    with mortal_cluster(ctx, lab7=NODE) as site:
+        guest = Marked(ctx, site, "import mmap; data = mmap.mmap(os.open('data', 0), 4, mmap.MAP_PRIVATE)",
+                       "seen = data[:]; data.close(); open('data', 'w').close()", "print(seen)", node=None)
+        guest.run_step()
+        site.send(guest.pid, "lab7")
+        guest.run_step()
+        site.nodes["lab7"].kill()
+        out, err = guest.job.communicate(timeout=ctx.stage.timeout_s)
+        ctx.expect((guest.job.returncode, out) == (125, b"") and b"no rollback" in err, f"{out} {err}")
 
 
 def case_a_signal_for_a_handler_of_a_task_exposes_it(ctx):

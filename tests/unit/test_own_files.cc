@@ -110,6 +110,12 @@ TEST_CASE_FIXTURE(Task, "an older file may be emptied only if the task has not l
         REQUIRE(examines("input"));
         CHECK_FALSE(saves("input"));
     }
+    SUBCASE("it has asked for its size through a link in /proc") {
+        struct stat facts{};
+        const auto path = "/proc/self/root" + (directory / "input").string();
+        REQUIRE(makes(SYS_stat, {std::bit_cast<uint64_t>(path.c_str()), std::bit_cast<uint64_t>(&facts)}));
+        CHECK_FALSE(saves("input"));
+    }
     SUBCASE("it has appended to it") {
         REQUIRE(saves("input", O_APPEND));
         CHECK_FALSE(saves("input"));
@@ -163,6 +169,7 @@ TEST_CASE_FIXTURE(Task, "a rollback is refused if a lookup or a listing would ha
     }
     SUBCASE("a directory has another entry") { std::ofstream(directory / "shared/new").flush(); }
     SUBCASE("a file has grown") { std::ofstream(directory / "empty") << "more"; }
+    SUBCASE("a file has another mode") { fs::permissions(directory / "empty", fs::perms::owner_all); }
     SUBCASE("a file has vanished") { fs::remove(directory / "empty"); }
     SUBCASE("a file has appeared") { std::ofstream(directory / "override").flush(); }
     SUBCASE("the task has waited for that file, and found it") {
@@ -173,6 +180,13 @@ TEST_CASE_FIXTURE(Task, "a rollback is refused if a lookup or a listing would ha
         is_exact = true;
     }
     CHECK(rolls_back() == is_exact);
+}
+
+TEST_CASE_FIXTURE(Task, "a new file with the inode number of an input shows that the input is gone") {
+    REQUIRE(examines("input"));
+    struct stat facts{};
+    REQUIRE(stat((directory / "input").c_str(), &facts) == 0);
+    CHECK_FALSE(undo.inputs().note_created({facts.st_dev, facts.st_ino}));
 }
 
 TEST_CASE_FIXTURE(Task, "a name from before a cut is the task's own only for the previous checkpoint") {
