@@ -129,8 +129,8 @@ endforeach
 test('generated jobs with fresh seeds', python, args: differential + ['--minutes=5'], depends: omxsup,
   suite: ['soak', 'differential'], timeout: 1800)
 
-foreach job : '''quiet bar lines snapshots ffmpeg pool pool-always small-pool xargs make make-16 sweep sweep-16 mclapply
-  snakemake bwa gzip zstd zip sort awk perl sqlite3 convert samtools Rscript'''.split()
+foreach job : '''quiet bar lines snapshots ffmpeg pool pool-always small-pool xargs make make-16 sweep sweep-16
+  scratch-16 mclapply snakemake bwa gzip zstd zip sort awk perl sqlite3 convert samtools Rscript'''.split()
   test('survival of ' + job, python, args: [files('survival/run'), '--binary', omxsup, job], is_parallel: false,
     suite: ['soak', 'survival', 'alone'], timeout: 1800)
 endforeach

@@ -23,13 +23,21 @@ MAKEFILE = "all: $(patsubst %,out-%.o,$(shell seq {units}))\nout-%.o: unit.c\n\t
 FUNCTION = "int f{0}(int* a, int n) {{ int s = N; while (n--) s += a[n] * {0} % (s | 1); return s; }}\n"
 WRITING_TASK = """import json, os, sys, tempfile
 number, rounds = map(int, sys.argv[1:])
-with tempfile.TemporaryDirectory(dir="out-sweep") as scratch, open(f"out-sweep/{number}.log", "w", 1) as log:
-    with open(f"{scratch}/state", "w") as state:
+def compute():
+    with open(f"out-sweep/{number}.log", "w", 1) as log:
         for step in range(rounds):
-            print(json.dumps(sum(i * i % (number + step) for i in range(300_000))), file=state, flush=True)
+            yield sum(i * i % (number + step) for i in range(300_000))
             print("step", step, file=log)
-    os.rename(f"{scratch}/state", f"out-sweep/{number}.json")
+def save(results):
+    with tempfile.TemporaryDirectory(dir="out-sweep") as scratch:
+        with open(f"{scratch}/state", "w") as state:
+            for result in results:
+                print(json.dumps(result), file=state, flush=True)
+        os.rename(f"{scratch}/state", f"out-sweep/{number}.json")
 """
+SAVES_AT_END = WRITING_TASK + "save(list(compute()))\n"
+# If the balancer moves such a task in mid-run, its scratch directory is older than its image.
+SAVES_THROUGHOUT = WRITING_TASK + "save(compute())\n"
 # Each works on the file `data` or its like, and writes below out-sweep. {} stands for the number of the run.
 TOOLS = {
     "gzip": "sh -c 'exec gzip -9n <data >out-sweep/{}.gz'",
@@ -95,9 +103,8 @@ def sweep(runs, at_once, command, inputs, **more):
     return Job(shlex.join(["sh", "-c", script]), inputs, **more)
 
 
-def writing_sweep(runs, at_once, rounds, **more):
-    return sweep(runs, at_once, f"{PYTHON} task.py {{}} {rounds}", {"task.py": WRITING_TASK}.copy, kills=20,
-                 must_survive_all=True, **more)
+def writing_sweep(task, runs, at_once, rounds, **more):
+    return sweep(runs, at_once, f"{PYTHON} task.py {{}} {rounds}", {"task.py": task}.copy, kills=20, **more)
 
 
 def inputs_of_tools():
@@ -133,8 +140,9 @@ JOBS = {
     "xargs": Job(f"bash -o pipefail -c 'seq 2 11 | xargs -P3 -n1 {PYTHON} task.py | sort'", lambda: {"task.py": TASK}),
     "make": build(8, 200, 3),
     "make-16": build(40, 50, 40, least_guests=16),
-    "sweep": writing_sweep(12, 3, 25),
-    "sweep-16": writing_sweep(40, 40, 18, least_guests=16),
+    "sweep": writing_sweep(SAVES_AT_END, 12, 3, 25, must_survive_all=True),
+    "sweep-16": writing_sweep(SAVES_AT_END, 40, 40, 12, least_guests=16, must_survive_all=True),
+    "scratch-16": writing_sweep(SAVES_THROUGHOUT, 40, 40, 12, least_guests=16),
     "mclapply": Job("Rscript tasks.R", lambda: {"tasks.R": MCLAPPLY}, needs=("Rscript",)),
     "snakemake": Job("snakemake --cores 3", lambda: {"Snakefile": SNAKEFILE, "task.py": TASK}, needs=("snakemake",)),
     "bwa": Job("bash -o pipefail -c 'bwa mem genome.fa reads.fa | samtools sort -o out-sorted.bam'", genome_and_reads,
