@@ -146,12 +146,12 @@ def case_a_loss_ends_only_one_command_of_an_interactive_shell(ctx):
         for command, status in commands.items():
             terminal.play([(command.replace("$$", "pid=$$.") + "\n", "", r"pid=\d+\.")])
             kill_guest(int(re.findall(rb"pid=(\d+)\.", terminal.said)[-1]))
-            ctx.expect(terminal.wait_for(r"(?s)is cancelled.*[$#] "), terminal.transcript())
+            ctx.expect(terminal.wait_for(r"(?s)is cancelled.*@ "), terminal.transcript())
             terminal.play([("echo status=$?.\n", "", r"status=\d+\.")])
             ctx.expect(terminal.said[:terminal.seen].endswith(b"status=%d." % status), terminal.transcript())
         other = int(re.search(rb"other=(\d+)\.", terminal.said)[1])
         ctx.expect(not processes.has_ended(other), f"another command of {shell} has ended")
-        terminal.play([("kill $!; wait; echo done=$?; exit 7\n", "", r"done=\d")])
+        terminal.play([(f"kill {other}; wait; echo done=$?; exit 7\n", "", r"done=\d")])
         await_value(lambda: processes.has_ended(terminal.pid), bool, "the shell's end")
         ctx.expect(terminal.close() == 7, terminal.transcript())
 

@@ -26,6 +26,8 @@ bool is_in_image(const Epoch& epoch, HomeTid tid) {
     return std::ranges::count(epoch.checkpoint.image.threads, tid, &ThreadState::tid) > 0;
 }
 
+bool may_close(CallClass kind) { return kind == CallClass::closes || kind == CallClass::duplicates; }
+
 // Such a thread ends at a rollback, and its name with it.
 bool names_newer_thread(const Epoch& epoch, const CallHead& call) {
     return call.nr == SYS_prctl && call.args[0] == PR_SET_NAME && !is_in_image(epoch, call.tid);
@@ -105,9 +107,16 @@ bool CallGuard::admit_to_log(Process& p, Protection& guest, const CallHead& head
     const auto paths = needs_paths ? paths_of(head, body) : std::vector<CallPath>();
     if (!undo.admit(protections_.context_of(p, guest), head, kind, paths)) return false;
     if (guest.mode == RecoverMode::repeat && undo.is_rewriting()) guest.schedule.on_file_effect(monotonic_seconds());
-    if ((kind != CallClass::closes && kind != CallClass::duplicates) || !undo.may_delay_close()) return true;
-    if (undo.delays_close(p.pid)) hasten_checkpoint(guest);
-    return protections_.limit_delay_of_closes();
+    return !may_close(kind) || !undo.may_delay_close() || protections_.limit_delay_of_closes();
+}
+
+// Only now is it known whether a close stays delayed. A needless checkpoint would make the guest's own files older.
+bool CallGuard::complete(Process& p, Protection& guest, const CallHead& head, int64_t result,
+                         std::span<const int> pair) {
+    auto& undo = present(guest.epoch).undo;
+    if (!undo.complete(protections_.context_of(p, guest), head.tid, result, pair)) return false;
+    if (may_close(class_of(head.nr, head.args)) && undo.delays_close(p.pid)) hasten_checkpoint(guest);
+    return true;
 }
 
 bool CallGuard::is_harmless(Process& p, Protection& guest, const CallHead& head, CallClass kind, View body) {
@@ -282,7 +291,8 @@ void CallGuard::on_done(Thread& t, const HomeCall& call, const ReplyHead& head) 
     if (!guest->epoch->checkpoint.calls.is_running(t.tid)) {
         const auto context = protections_.context_of(p, *guest);
         // A second run would get the SIGPIPE of its own pipe twice, because signals are delivered again.
-        if (!undo.complete(context, t.tid, head.result, pair_made_by(t, call)) || head.result == -EPIPE)
+        if (!complete(p, *guest, {t.tid, call.nr, call.guest}, head.result, pair_made_by(t, call)) ||
+            head.result == -EPIPE)
             return expose_by(p, call.nr);
         if (!note_lookups_of(t, call, head.result, undo, context)) protections_.expose(p, std::string(kTooManyInputs));
         return;
@@ -336,8 +346,7 @@ bool CallGuard::defers_one_way_call(Thread& t, const CallHead& head, View body) 
         CallHead judged{HomeTid(), head.nr, head.args};
         if (head.nr != SYS_openat &&
             is_harmless(p, *guest, judged, head.nr == SYS_lseek ? CallClass::sets_file_flags : kind, body))
-            return epoch.undo.complete(context, judged.tid, static_cast<int>(head.args[head.nr == SYS_dup2 ? 1 : 5])),
-                   false;
+            return complete(p, *guest, judged, static_cast<int>(head.args[head.nr == SYS_dup2 ? 1 : 5])), false;
     }
     constexpr size_t kMostDeferred = 1 << 16;
     if (guest->mode != RecoverMode::always || guest->deferred.size() == kMostDeferred) return expose_by(p, head), false;
@@ -354,7 +363,7 @@ void CallGuard::around_delegated(HomePid pid, const CallHead& head, const std::f
         expose_by(*std::exchange(p, nullptr), head);
     auto result = make();
     if (p && result < 0) return expose_by(*p, head.nr);
-    if (p) present(guest->epoch).undo.complete(protections_.context_of(*p, *guest), head.tid, result);
+    if (p) complete(*p, *guest, head, result);
 }
 
 bool CallGuard::allows_delegated_writes(HomePid pid, int number) {

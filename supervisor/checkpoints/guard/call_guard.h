@@ -42,6 +42,7 @@ public:
 
 private:
     bool admit_action(const Process&, Protection&, int signal) const;
+    bool complete(Process&, Protection&, const CallHead&, int64_t result, std::span<const int> pair = {});
     void hasten_checkpoint(Protection&) const;
     bool admit_to_log(Process&, Protection&, const CallHead&, CallClass, View body);
     bool is_harmless(Process&, Protection&, const CallHead&, CallClass, View body);
