@@ -40,7 +40,8 @@ class Task:
 
     def survives(self):
         row = self.row()
-        self.ctx.expect((row["place"], row["protection"], row["checkpoint_bytes"] or 0) == ("lab7", "protected", 0), row)
+        state = row["place"], row["protection"], row["checkpoint_bytes"] or 0
+        self.ctx.expect(state == ("lab7", "protected", 0), row)
         self.site.nodes["lab7"].kill()
         self.site.await_row(self.pid, "the recovery", recoveries=1)
         self.go.touch()
@@ -115,7 +116,8 @@ def case_a_task_that_has_moved_may_close_its_output(ctx):
         guest.run_step()
         guest.recover()
         guest.next()
-        ctx.expect((finish(ctx, guest.job), in_work(ctx, "result").read_text()) == (b"done\n", "head rest"), "it differs")
+        got = finish(ctx, guest.job), in_work(ctx, "result").read_text()
+        ctx.expect(got == (b"done\n", "head rest"), got)
 
 
 def case_a_task_whose_file_has_been_read_is_lost(ctx):

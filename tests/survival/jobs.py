@@ -109,8 +109,8 @@ def writing_sweep(task, runs, at_once, rounds, **more):
 
 def inputs_of_tools():
     chance = random.Random(1)
-    reads = (f"r{n}\t0\tg\t{chance.randrange(1, 999_000)}\t60\t40M\t*\t0\t0\t{''.join(chance.choices('ACGT', k=40))}\t*\n"
-             for n in range(120_000))
+    reads = (f"r{n}\t0\tg\t{chance.randrange(1, 999_000)}\t60\t40M\t*\t0\t0\t"
+             f"{''.join(chance.choices('ACGT', k=40))}\t*\n" for n in range(120_000))
     return {"data": "".join(f"{chance.getrandbits(20)} {chance.getrandbits(30):x}\n" for _ in range(300_000)),
             "reads.sam": "@SQ\tSN:g\tLN:1000000\n" + "".join(reads), "sweep.R": R_TASK}
 

@@ -174,7 +174,7 @@ std::vector<CallPath> paths_of(const HomeCall& call, const CallMemory& memory) {
     for (int index : {row.path, row.second_path}) {
         if (index < 0) break;
         const auto at = static_cast<size_t>(index);
-        const char* text = std::bit_cast<const char*>(memory(call.deputy.at(at), 1));
+        const char* text = reinterpret_cast<const char*>(memory(call.deputy.at(at), 1));
         if (!text || !*text) return {};
         const int directory = row.is_at ? static_cast<int>(call.guest.at(at - 1)) : AT_FDCWD;
         paths.push_back({directory, text, last_link_of(row, call.guest)});

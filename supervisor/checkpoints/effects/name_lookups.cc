@@ -230,7 +230,8 @@ Status NameLookups::check_served() const {
     }
     for (const auto& [id, listing] : listings_) {
         if (!listing.is_served) continue;
-        if (fstat(find_anywhere(listing.path, LastLink::follow).get(), &facts) < 0 || id_in(facts) != id ||
+        const auto directory = find_anywhere(listing.path, LastLink::follow);
+        if (!directory || fstat(directory.get(), &facts) < 0 || id_in(facts) != id ||
             in_ns(facts.st_ctim) != listing.ctime_ns)
             return changed_listing(listing.path);
     }

@@ -37,7 +37,7 @@ std::span<const int> pair_made_by(DeputyThread& t, const HomeCall& call) {
     constexpr size_t kEnds = 2;
     if (call.nr != SYS_pipe && call.nr != SYS_pipe2 && call.nr != SYS_socketpair) return {};
     const auto* ends = in_slot(t, call.deputy[call.nr == SYS_socketpair ? 3 : 0], kEnds * sizeof(int));
-    return ends ? std::span(std::bit_cast<const int*>(ends), kEnds) : std::span<const int>();
+    return ends ? std::span(reinterpret_cast<const int*>(ends), kEnds) : std::span<const int>();
 }
 
 // A string in the slot ends with a NUL, or else the call has failed. The undo log has seen to chdir beforehand.

@@ -169,7 +169,7 @@ void Protections::expose_delayed_closes() {
         const auto* guest = find(pid);
         auto* p = guest && guest->epoch && guest->epoch->undo.may_delay_close() ? table_.process(pid) : nullptr;
         // A rollback gives the descriptor back.
-        const bool may_wait = p && (p->state.is_recovering() || !guest->epoch->undo.delays_close(pid));
+        const bool may_wait = p && (p->state.is_recovering() || !present(guest->epoch).undo.delays_close(pid));
         if (p && !(may_wait && limit_delay_of_closes()))
             expose(*p, "it has made close() since its checkpoint", "close");
     }
@@ -241,7 +241,7 @@ checkpoint::ProtectionStatus Protections::status_of(Process& p) {
     if (const auto* from = guest->epoch ? guest->epoch->restorable() : nullptr) {
         status.has_checkpoint = true;
         status.age_ms = static_cast<uint64_t>((monotonic_seconds() - from->taken_at) * 1000);
-        if (const auto same = guest->epoch->undo.inputs().check_unseen_changes(); !same)
+        if (const auto same = present(guest->epoch).undo.inputs().check_unseen_changes(); !same)
             status.exposed_by = same.error().what;
     } else if (!p.state.is_recovering()) {
         status.exposed_by = guest->exposed_by + (guest->obstacle.empty() ? "" : ", and " + guest->obstacle);
