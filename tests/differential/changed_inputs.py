@@ -44,7 +44,8 @@ def changed_input(chance, kind):
     node = chance.choice(NODES)
     look, change = map(chance.choice, kind())
     warmth = chance.choice(["cold", "cached"])
-    warm_up = [do(FIRST, *(f"{chance.choice([12, 300])}*{each}" for each in look))] * (warmth == "cached")
+    once = [each.rpartition("*")[2] for each in look]
+    warm_up = [do(FIRST, *(f"{chance.choice([12, 300])}*{each}" for each in once))] * (warmth == "cached")
     events = [f"compared changed {kind.__name__.replace('_', ' ')}", f"compared {warmth} inputs",
               *["protect"] * (chance.random() < 0.2), f"{chance.choice(['kill', 'kill-guests', 'kill-guests'])} {node}"]
     return trial(do(OUTSIDER, *PREPARATION), step(f"move {node} {FIRST}"), *warm_up,
