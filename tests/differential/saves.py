@@ -94,7 +94,9 @@ def places_of(play):
 def await_return(play, places):
     def may_be_at_home(actor):
         why = rows_of(play).get(actor, {}).get("why") or ""
-        return has_an_obstacle(actor.pid) or re.search(RETURNS_UNDER_ALWAYS, why)
+        # In /proc, a mapping of one twin may be one of the other, and in doubt a process stays at home.
+        maps_twins = play.place.has_twins and f"process {actor.pid} also uses a file that it maps shared" in why
+        return has_an_obstacle(actor.pid) or maps_twins or re.search(RETURNS_UNDER_ALWAYS, why)
 
     def are_back():
         now = places_of(play)
