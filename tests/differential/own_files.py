@@ -17,13 +17,13 @@ class Task:
     Each method `work_NAME` returns a few operations, none of which may expose a guest.
     """
 
-    def __init__(self, chance, actor):
+    def __init__(self, chance, actor, begins_again=False):
         self.chance, self.pick, self.actor = chance, chance.choice, actor
         self.made, self.files, self.links, self.directories = 0, [], [], []
-        self.older_files = [f"{TRIAL}/{actor}-former", f"{SHARED[1]}/{actor}-empty"]
+        self.older_files = [f"{SHARED[1]}/{actor}-empty"] + [f"{TRIAL}/{actor}-former"] * begins_again
 
     def preparation(self):
-        return [f"write {path} o {size} wc" for path, size in zip(self.older_files, (100, 0))]
+        return [f"write {path} o {size} wc" for path, size in zip(self.older_files, (0, 100))]
 
     def new_name(self, parents=None):
         self.made += 1
@@ -40,11 +40,17 @@ class Task:
         path = self.new(self.files)
         return [f"stat {path}"] * self.chance.randrange(2) + self.pick([
             [f"temporary {path}"], [f"write {path} c {self.pick([1, 5000, 300000])} {self.pick(['wc', 'wct', 'wca'])}"],
-            [f"open 7 {path} bc", f"{self.pick([1, 30])}*put 7 c 700"]])
+            [f"open 7 {path} bc", f"{self.pick([1, 30])}*put 7 c 700", "close 7"]])
+
+    def work_open_file(self):
+        """It is not among `files`: a second open needs a search of /proc, which a busy machine may not afford."""
+        path = self.new_name()
+        uses = [f"rename {path} {self.new_name()}", f"unlink {path}", f"chmod {path} 0600", f"truncate {path} 30"]
+        return [f"open 7 {path} bc", f"{self.pick([1, 30])}*put 7 c 700", self.pick(uses)]
 
     def work_content(self):
         path, lock = self.pick(self.files), f"lock 6 {self.pick(['flock', 'ofd', 'posix'])} write"
-        change = self.pick(["pwrite 6 p 10 50", "ftruncate 6 70", "fchmod 6 0640", "fsync 6", lock])
+        change = self.pick(["pwrite 6 p 10 50", "ftruncate 6 70", "fchmod 6 0600", "fsync 6", lock])
         return self.pick([[f"write {path} w 50 {self.pick(['w', 'wa', 'wt'])}"], [f"chmod {path} 0600"],
                           [f"truncate {path} 30"], [f"open 6 {path} b", change, "read 6 99", "close 6"]])
 
@@ -71,10 +77,11 @@ class Task:
 
     def work_directory(self):
         if self.chance.random() < 0.5:
-            return [f"mkdir {self.new(self.directories)}"]
+            return [f"mkdir {self.new(self.directories)} 0700"]
         path, other = self.new_name(), self.new_name()
-        return [f"mkdir {path}", f"write {path}/inner i 10 wc", f"rename {path} {other}",
-                *self.pick([[], [f"rmdir {other}", f"unlink {other}/inner", f"rmdir {other}"]])]
+        removal = [f"rmdir {other}/below", f"rmdir {other}", f"unlink {other}/inner", f"rmdir {other}"]
+        return [f"mkdir {path} 0700", f"mkdir {path}/below", f"write {path}/inner i 10 wc", f"rename {path} {other}",
+                *self.pick([[], removal])]
 
     def work_emptying(self):
         if not self.older_files:
@@ -112,7 +119,7 @@ def blow(chance, node):
 def commuting(chance, is_midway):
     node, start = chance.choice(NODES), chance.choice(["exec", "exec", "checkpoint"])
     names = [FIRST, *CHILDREN[:chance.random() < 0.4]]
-    tasks = [Task(chance, name) for name in (*names, OUTSIDER)]
+    tasks = [Task(chance, name, start == "exec") for name in (*names, OUTSIDER)]
     preparations = [each for task in tasks for each in task.preparation()]
     turns = {task.actor: task.turn() for task in tasks}
     for name in names:
@@ -124,7 +131,7 @@ def commuting(chance, is_midway):
         for name, turn in turns.items():
             for pause in "sleep 60", f"60*scratch {TRIAL}/{name}-scratch", "sleep 60":
                 turn.insert(chance.randrange(TURN_OPERATIONS), pause)
-        turns[FIRST].insert(chance.randrange(TURN_OPERATIONS // 2), f"mkdir {TRIAL}/mark")
+        turns[FIRST].insert(chance.randrange(TURN_OPERATIONS // 2), f"mkdir {TRIAL}/mark 0700")
         pace, events = "hurried", f"await-name {TRIAL}/mark, {events}"
     turns[OUTSIDER] = [each for each in turns[OUTSIDER] if not each.startswith(("umask", "file-limit"))]
     closes = [f"close {slot}" for slot in range(3, 8)]
@@ -141,7 +148,7 @@ def beside_a_snapshot(chance):
 
     def work(slot):
         path, kind = task.new_name(), chance.random()
-        return [f"mkdir {task.new(task.directories)}" if kind < 0.5 else f"symlink nowhere {task.new_name()}",
+        return [f"mkdir {task.new(task.directories)} 0700" if kind < 0.5 else f"symlink nowhere {task.new_name()}",
                 f"stat {path}", f"open {slot} {path} wc", f"put {chance.randint(2, slot)} s 50"]
     turn = [*work(2), f"ballast 24 {chance.randrange(1000)}"]
     turn += [each for slot in range(3, 8) for each in ["sleep 80", *work(slot)]]
@@ -156,7 +163,7 @@ def beside_a_snapshot(chance):
 def conflicts():
     """Each is what the task does, what the outsider does then, and how it checks that this has stayed."""
     path, other = f"{TRIAL}/contested", f"{SHARED[1]}/other"
-    written, made = [f"stat {path}", f"write {path} a 100 wc"], [f"mkdir {path}"]
+    written, made = [f"stat {path}", f"write {path} a 100 wc"], [f"mkdir {path} 0700"]
     emptied, looks = [f"write {TRIAL}/older a 100 wt"], [f"lstat {path}", f"cat {path}", f"stat {other}"]
     on_files = [[f"write {path} x 10 wa"], [f"correct {path} x 10 5"], [f"truncate {path} 10"], [f"chmod {path} 0600"],
                 [f"write {other} x 100 wc", f"rename {other} {path}"], [f"unlink {path}"], [f"rename {path} {other}"],
@@ -175,6 +182,8 @@ def conflicts():
         (emptied, [f"write {TRIAL}/older x 10 wa"], [f"cat {TRIAL}/older"]),
         (emptied, [f"correct {TRIAL}/older x 10 5"], [f"cat {TRIAL}/older"]),
         # These are effects even without the outsider.
+        ([f"open 3 {path} wc", "close 3"], [f"stat {path}"], looks),
+        ([f"mkdir {path}"], [f"mkdir {path}"], [f"write {path}/inner x 10 wc"]),
         ([f"rename {TRIAL}/older {path}"], [f"stat {path}"], looks),
         ([f"cat {TRIAL}/older", *emptied], [f"stat {TRIAL}/older"], [f"cat {TRIAL}/older"]),
         (["3*progress once"], [f"stat {path}"], looks)]
@@ -212,9 +221,8 @@ def survive(play, kind, node):
     """All processes must be protected guests of the node, and must make their whole turns again after the blow."""
     rows = rows_of(play)
     for actor in play.members():
-        shown = [rows.get(actor, {}).get(key) for key in ("place", "protection", "exposed_by")]
-        if shown[:2] != [node, "protected"]:
-            raise Fault("exposure", f"{actor.name} has touched only its own files, but is shown as {shown}")
+        if [rows.get(actor, {}).get(key) for key in ("place", "protection")] != [node, "protected"]:
+            raise Fault("exposure", f"{actor.name} has touched only its own files, but is shown as {rows.get(actor)}")
     play.reached[MIDWAY] += not play.actors[FIRST].is_at_gate("second")
     play.reached[TWO_TASKS] += len(rows) > 1
     play.must_begin_again = True

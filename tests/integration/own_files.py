@@ -67,7 +67,7 @@ def expect_native_after_a_kill(ctx, before, after="", prepare=lambda: None):
 FILES = """
 import fcntl, shutil, tempfile
 seen = [sorted(os.listdir()), os.path.exists('result'), os.path.getsize('empty')]
-os.mkdir('scratch'); os.makedirs('out/deep'); os.makedirs('out', exist_ok=True)
+os.mkdir('scratch', 0o700); os.mkdir('out', 0o700); os.makedirs('out/deep'); os.makedirs('out', exist_ok=True)
 with open('scratch/part', 'x+') as part:
     fcntl.flock(part, fcntl.LOCK_EX); part.write('part' * 9000); part.seek(3); part.write('!'); part.truncate(20000)
     part.flush(); os.fsync(part); seen.append(len(open('scratch/part').read()))
@@ -93,7 +93,7 @@ PROCESS = """
 import ctypes, pwd, resource, select, socket, threading
 seen = [os.umask(0o27), os.getcwd(), resource.getrlimit(resource.RLIMIT_NOFILE), pwd.getpwuid(0).pw_name]
 seen.append(os.get_inheritable(0)); os.set_inheritable(0, False)
-resource.setrlimit(resource.RLIMIT_NOFILE, (200, seen[2][1])); os.mkdir('inner'); os.chdir('inner')
+resource.setrlimit(resource.RLIMIT_NOFILE, (200, seen[2][1])); os.mkdir('inner', 0o700); os.chdir('inner')
 for number in signal.SIGUSR1, signal.SIGTERM, signal.SIGCHLD, signal.SIGTRAP, signal.SIGRTMIN:
     seen.append(signal.signal(number, print))
 seen.append(ctypes.CDLL(None).signal(signal.SIGKILL, 1))
@@ -120,6 +120,19 @@ def case_a_task_that_has_moved_may_close_its_output(ctx):
         ctx.expect(got == (b"done\n", "head rest"), got)
 
 
+HALF_DONE_TRANSFERS = """
+import socket, threading
+reader, writer = os.pipe(); near, far = socket.socketpair(); near.send(b'x')
+threading.Thread(target=far.recv, args=(100, socket.MSG_WAITALL)).start()
+threading.Thread(target=os.write, args=(writer, bytes(1 << 20))).start(); os.read(reader, 1)"""
+
+
+def case_a_task_begins_again_in_the_middle_of_a_transfer_to_itself(ctx):
+    expect_native_after_a_kill(ctx, HALF_DONE_TRANSFERS, """
+near.send(bytes(99))
+print(len(open(reader, 'rb').read((1 << 20) - 1)))""")
+
+
 def case_a_task_whose_file_has_been_read_is_lost(ctx):
     with mortal_cluster(ctx, lab7=NODE) as site:
         task = Task(ctx, site, "os.write(os.open('result', os.O_WRONLY | os.O_CREAT), b'half')")
@@ -130,13 +143,37 @@ def case_a_task_whose_file_has_been_read_is_lost(ctx):
 
 def case_a_directory_stays_if_another_process_is_in_it(ctx):
     with mortal_cluster(ctx, lab7=NODE) as site:
-        task = Task(ctx, site, "os.mkdir('out')")
+        task = Task(ctx, site, "os.mkdir('out', 0o700)")
         visitor = ctx.stage.start(["sh", "-c", "cd out && echo && read line; echo >result"], stdin=subprocess.PIPE,
                                   stdout=subprocess.PIPE)
         visitor.stdout.readline()
         task.is_lost("another process uses")
         visitor.communicate()
         ctx.expect(in_work(ctx, "out/result").exists(), "the other process has lost its directory")
+
+
+def case_directories_and_markers_that_others_may_rely_on_outlast_a_rollback(ctx):
+    """The task sleeps and earns no checkpoint. On a busy machine its advance pays for only one."""
+    for name, change in ("out", "os.mkdir('out')"), ("ready", "open('ready', 'x').close()"):
+        with mortal_cluster(ctx, lab7=()) as site:
+            task = Task(ctx, site, f"os.umask(0o22); {change}", "print('done')")
+            before = in_work(ctx, name).stat().st_ctime_ns
+            site.nodes["lab7"].kill()
+            site.await_row(task.pid, "the recovery", recoveries=1)
+            task.go.touch()
+            ctx.expect(finish(ctx, task.job) == b"done\n", f"it has not finished after {change}")
+            ctx.expect(in_work(ctx, name).stat().st_ctime_ns == before, f"{name} has been removed and made again")
+
+
+def case_a_sleeping_task_is_protected_after_it_has_changed_its_streams(ctx):
+    for change in "import fcntl; fcntl.fcntl(2, fcntl.F_SETFL, os.O_APPEND)", "os.dup2(os.open('/dev/null', 1), 1)":
+        with mortal_cluster(ctx, lab7=()) as site:
+            task = Task(ctx, site, change)
+            await_value(task.row, lambda row: row["checkpoint_bytes"], "the checkpoint")
+            site.nodes["lab7"].kill()
+            site.await_row(task.pid, "the recovery", recoveries=1)
+            task.go.touch()
+            finish(ctx, task.job)
 
 
 def case_a_guest_that_empties_a_file_of_its_checkpoint_is_not_rolled_back(ctx):

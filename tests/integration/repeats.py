@@ -82,7 +82,7 @@ def case_each_record_reaches_a_file_on_stderr_once(ctx):
 def case_a_signal_for_a_new_action_does_not_reach_the_former_one(ctx):
     """Its sender may have learnt of the new handler from a file that a rollback would remove."""
     with after_effects(ctx, "import signal; signal.signal(signal.SIGINT, print)",
-                       "signal.signal(signal.SIGINT, lambda *_: None); os.mkdir('ready')", mode=None) as guest:
+                       "signal.signal(signal.SIGINT, lambda *_: None); os.mkdir('ready', 0o700)", mode=None) as guest:
         guest.is_now("protected")
         os.kill(guest.pid, signal.SIGINT)
         guest.is_now("exposed")

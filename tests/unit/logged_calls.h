@@ -37,7 +37,7 @@ struct LoggedCalls {
     PrivateFiles private_files{*loop, [] {}};
     HolderScan scan;
     FileSharers sharers;
-    UndoLog::Context context{HomePid(getpid()), pidfd.get(), private_files, scan, sharers, false};
+    UndoLog::Context context{HomePid(getpid()), pidfd.get(), private_files, scan, sharers, false, false, false, true};
     UndoLog undo;
     int64_t result = 0;  // Of the last call.
 };

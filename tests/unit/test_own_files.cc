@@ -82,6 +82,67 @@ TEST_CASE_FIXTURE(Task, "what a task has created, renamed and removed is put bac
     CHECK(fs::last_write_time(directory / "empty") == modified);
 }
 
+TEST_CASE_FIXTURE(Task, "a task may remove a link through which it has found an input") {
+    REQUIRE(makes(SYS_symlink, {at("input"), at("link")}));
+    REQUIRE(makes(SYS_symlink, {at("."), at("here")}));
+    REQUIRE(examines("link"));
+    REQUIRE(examines("here/empty"));
+    REQUIRE(makes(SYS_unlink, {at("link")}));
+    REQUIRE(makes(SYS_rename, {at("here"), at("there")}));
+    SUBCASE("and is rolled back") { CHECK(rolls_back()); }
+    SUBCASE("and still depends on that input") {
+        std::ofstream(directory / "input") << "another input";
+        CHECK_FALSE(rolls_back());
+    }
+}
+
+TEST_CASE_FIXTURE(Task, "a task may remove a directory from which it has found an input") {
+    REQUIRE(makes(SYS_mkdir, {at("scratch"), 0700}));
+    REQUIRE(examines("scratch/../input"));
+    REQUIRE(makes(SYS_rmdir, {at("scratch")}));
+    CHECK(rolls_back());
+}
+
+TEST_CASE_FIXTURE(Task, "a task may miss a name, and then make a link there") {
+    REQUIRE(examines("link"));
+    REQUIRE(examines("empty"));
+    REQUIRE(makes(SYS_symlink, {at("input"), at("link")}));
+    REQUIRE(examines("link"));
+    CHECK(rolls_back());
+}
+
+TEST_CASE_FIXTURE(Task, "a name that the task has found at a second look forbids the rollback") {
+    REQUIRE(examines("flag"));
+    SUBCASE("if it has gone on meanwhile") {
+        REQUIRE(examines("input"));
+        std::ofstream(directory / "flag").flush();
+    }
+    SUBCASE("if it has vanished again") {
+        std::ofstream(directory / "flag").flush();
+        REQUIRE(examines("flag"));
+        fs::remove(directory / "flag");
+    }
+    REQUIRE(examines("flag"));
+    CHECK_FALSE(rolls_back());
+}
+
+TEST_CASE_FIXTURE(Task, "an empty file that others may wait for cannot be taken back") {
+    const auto touches = [&](std::string_view name, uint64_t mode) {
+        REQUIRE(makes(SYS_open, {at(name), O_WRONLY | O_CREAT, mode}));
+        const auto number = static_cast<uint64_t>(result);
+        REQUIRE(makes(SYS_fchmod, {number, mode}));
+        return makes(SYS_close, {number});
+    };
+    CHECK(touches("temporary", 0600));
+    CHECK_FALSE(touches("done", 0644));
+}
+
+TEST_CASE_FIXTURE(Task, "content from before a checkpoint in mid-run cannot be given up") {
+    context.begins_again = false;
+    CHECK(saves("empty"));
+    CHECK_FALSE(saves("input"));
+}
+
 TEST_CASE_FIXTURE(Task, "a call that fails on purpose is no effect") {
     CHECK(makes(SYS_mkdir, {at("shared"), 0700}));
     CHECK(makes(SYS_unlink, {at("missing")}));
@@ -93,6 +154,7 @@ TEST_CASE_FIXTURE(Task, "a call that fails on purpose is no effect") {
 TEST_CASE_FIXTURE(Task, "a task's change to an older name cannot be taken back") {
     REQUIRE(saves("draft"));
     CHECK_FALSE(makes(SYS_unlink, {at("input")}));
+    CHECK_FALSE(makes(SYS_mkdir, {at("for-all-runs"), 0777}));
     CHECK_FALSE(makes(SYS_rmdir, {at("shared")}));
     CHECK_FALSE(makes(SYS_rename, {at("input"), at("other")}));
     CHECK_FALSE(makes(SYS_rename, {at("draft"), at("input")}));
@@ -172,11 +234,12 @@ TEST_CASE_FIXTURE(Task, "a rollback is refused if a lookup or a listing would ha
     SUBCASE("a file has another mode") { fs::permissions(directory / "empty", fs::perms::owner_all); }
     SUBCASE("a file has vanished") { fs::remove(directory / "empty"); }
     SUBCASE("a file has appeared") { std::ofstream(directory / "override").flush(); }
-    SUBCASE("the task has waited for that file, and found it") {
-        std::ofstream(directory / "override").flush();
+    SUBCASE("the task has waited for a file, and found it") {
+        REQUIRE(examines("flag"));
+        std::ofstream(directory / "flag").flush();
         REQUIRE(undo.check_some(context, InputFiles::kMostFiles));
         REQUIRE_FALSE(undo.inputs().check_unseen_changes());
-        REQUIRE(examines("override"));
+        REQUIRE(examines("flag"));
         is_exact = true;
     }
     CHECK(rolls_back() == is_exact);

@@ -138,6 +138,10 @@ std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs& args) {
     return nr == SYS_open || nr == SYS_openat ? std::optional(args[nr == SYS_openat ? 2 : 1]) : std::nullopt;
 }
 
+std::optional<uint64_t> directory_mode_of(uint32_t nr, const CallArgs& args) {
+    return nr == SYS_mkdir || nr == SYS_mkdirat ? std::optional(args[nr == SYS_mkdirat ? 2 : 1]) : std::nullopt;
+}
+
 int changed_descriptor(const CallHead& call) {
     return static_cast<int>(call.args[call.nr == SYS_copy_file_range ? 2 : 0]);
 }

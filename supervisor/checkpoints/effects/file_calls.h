@@ -49,6 +49,8 @@ struct LookupAnswer {
 
 FileCall file_call_of(uint32_t nr, const CallArgs&);
 std::optional<uint64_t> open_flags_of(uint32_t nr, const CallArgs&);
+// Nothing unless it makes a directory.
+std::optional<uint64_t> directory_mode_of(uint32_t nr, const CallArgs&);
 // The descriptor of the file that it changes, and for a copy that of the file that it reads.
 int changed_descriptor(const CallHead&);
 int copied_descriptor(const CallHead&);

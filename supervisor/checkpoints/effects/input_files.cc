@@ -142,6 +142,11 @@ void InputFiles::forget_name(HomePid reader, bool has_own_root, const std::strin
     lookups_.forget_name(whole);
 }
 
+void InputFiles::bypass_link(HomePid reader, bool has_own_root, const std::string& link, const std::string& target) {
+    const auto whole = [&](const std::string& path) { return has_own_root ? below_root_of(reader, path) : path; };
+    lookups_.bypass_link(whole(link), whole(target));
+}
+
 bool InputFiles::is_needed(FileId id) const {
     return inputs_.contains(id) || ignored_.contains(id) || needed_.contains(id) || lookups_.has_found(id) ||
            lookups_before_cut_.has_found(id);

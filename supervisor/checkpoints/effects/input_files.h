@@ -35,6 +35,8 @@ public:
     void forget_created(FileId);
     // The guest replaces or removes what is there, and that stays at a rollback.
     void forget_name(HomePid reader, bool has_own_root, const std::string& path);
+    // As in NameLookups.
+    void bypass_link(HomePid reader, bool has_own_root, const std::string& link, const std::string& target);
     // For a use that has no record to compare, such as a mapping in the checkpoint.
     void note_needed(FileId id) { needed_.insert(id); }
     // Whether a second run may depend on the file's content, size or time.

@@ -80,6 +80,12 @@ std::optional<NameLookups::Found> NameLookups::look(const Name& name, MountView&
     return errno == kServed ? std::nullopt : std::optional(Found());
 }
 
+bool NameLookups::is_own_link(HomePid reader, const Name& name) const {
+    struct stat facts{};
+    MountView mounts{HomeTid(reader.value)};
+    return stat_without_event(name.path, facts, mounts, LastLink::keep) && created_.contains(id_in(facts));
+}
+
 bool NameLookups::is_same(const Found& then, const Found& now) const {
     if (then.id == FileId()) return then.exists == now.exists;
     if (created_.contains(then.id)) return true;
@@ -106,8 +112,14 @@ void NameLookups::add(HomePid reader, const Lookup& lookup) {
         record.is_served = !found;
     }
     if (tells_more && former->link_target) record.found.link_target = former->link_target;
-    // A guest that waits for a name to appear or vanish has now seen what a second run will see.
     if (former && !tells_more && former->exists == record.found.exists) return;
+    record.is_outdated = former && known->second.is_outdated;
+    if (!former) {
+        awaited_ = lookup.name;
+    } else if (!tells_more && !is_own_link(reader, lookup.name)) {
+        // If the guest has only waited for the name to appear or vanish, a second run merely waits less.
+        record.is_outdated |= std::exchange(awaited_, {}) != lookup.name;
+    }
     names_[lookup.name] = record;
     unseen_changes_.erase(lookup.name);
 }
@@ -128,6 +140,22 @@ void NameLookups::forget_name(const std::string& path) {
     }
 }
 
+void NameLookups::bypass_link(const std::string& link, const std::string& target) {
+    std::vector<std::pair<Name, Name>> moves;
+    for (auto each = names_.lower_bound({link}); each != names_.end() && each->first.path.starts_with(link); ++each) {
+        const auto& [name, record] = *each;
+        const auto rest = name.path.substr(link.size());
+        const bool leads_through = rest.empty() ? name.last == LastLink::follow : rest.starts_with('/');
+        if (leads_through && record.found.exists) moves.emplace_back(name, Name{target + rest, name.last});
+    }
+    for (const auto& [from, to] : moves) {
+        const auto& record = names_.at(from);
+        auto& direct = names_.try_emplace(to, record).first->second;
+        direct.is_for_a_change |= record.is_for_a_change;
+        if (direct.found == record.found && !record.is_outdated) names_.erase(from);
+    }
+}
+
 // The order of the entries does not count, because the guest's own names may change it.
 std::optional<uint64_t> NameLookups::digest_of(int directory) const {
     constexpr size_t kMostBytes = 1 << 20;
@@ -138,7 +166,8 @@ std::optional<uint64_t> NameLookups::digest_of(int directory) const {
     uint64_t digest = 0;
     for (size_t at = 0; entry_at(entries, at).bytes; at += entry_at(entries, at).bytes) {
         const auto inode = Reader(View(entries).subspan(at)).get<uint64_t>();
-        if (!created_.contains({id->device, inode})) digest += checksum_of(as_view(entry_at(entries, at).name)).front();
+        const auto entry = entry_at(entries, at);
+        if (!created_.contains({id->device, inode})) digest += checksum_of(as_view(entry.name)).front() ^ entry.type;
     }
     return digest;
 }
@@ -167,7 +196,9 @@ void NameLookups::before_change_in(int directory) {
 
 void NameLookups::append(NameLookups later) {
     unseen_changes_.merge(later.unseen_changes_);
+    const auto count = names_.size();
     names_.merge(later.names_);
+    if (names_.size() > count) awaited_ = std::move(later.awaited_);
     listings_.merge(later.listings_);
 }
 
@@ -199,6 +230,7 @@ Status NameLookups::check_some(HomePid reader, size_t most) {
     MountView mounts{HomeTid(reader.value)};
     for (size_t left = std::min(most, names_.size()); left > 0; left--) {
         auto& [name, record] = next_in_turn(names_, checked_to_);
+        if (record.is_outdated) return changed_name(name.path);
         const auto now = record.is_served ? std::nullopt : look(name, mounts);
         record.is_served = !now;
         unseen_changes_.erase(name);

@@ -42,6 +42,8 @@ public:
     void note_created(FileId id) { created_.insert(id); }
     void forget_created(FileId);
     void forget_name(const std::string& path);
+    // The guest removes a link of its own. What it has found through that must stay at the link's target.
+    void bypass_link(const std::string& link, const std::string& target);
     // The undo log answers for the size and time of such a file.
     void note_written(FileId id) { written_.insert(id); }
     // Adds the records of a later epoch that has been called off.
@@ -54,12 +56,12 @@ public:
 
     // Looks at up to `most` local names, and goes on from there at the next call.
     Status check_some(HomePid reader, size_t most);
-    // A name that has appeared or vanished forbids a rollback only until the guest has seen that itself.
+    // A name that has appeared or vanished forbids a rollback, unless the guest has waited for that and has seen it.
     [[nodiscard]] Status check_unseen_changes() const;
     // The check of the names on file servers, for a thread that may wait. It is empty if there are none.
     std::function<Status()> plan_served_check(HomePid reader);
 
-    OMX_FIELDS(names_, listings_, created_, written_)
+    OMX_FIELDS(names_, listings_, created_, written_, awaited_)
 
 private:
     struct Found {
@@ -74,6 +76,7 @@ private:
     struct Record {
         Found found;
         bool is_served = false, is_for_a_change = false;
+        bool is_outdated = false;  // The guest has acted on this, and has then found something else.
     };
     struct Listing {
         std::string path;
@@ -86,6 +89,7 @@ private:
     [[nodiscard]] Found found_in(const struct stat&) const;
     // Nothing if the name is served.
     [[nodiscard]] std::optional<Found> look(const Name&, MountView&) const;
+    [[nodiscard]] bool is_own_link(HomePid reader, const Name&) const;
     [[nodiscard]] bool is_same(const Found& then, const Found& now) const;
     [[nodiscard]] std::optional<uint64_t> digest_of(int directory) const;
     [[nodiscard]] bool is_unchanged(FileId, Listing&, MountView&) const;
@@ -95,6 +99,7 @@ private:
     std::map<FileId, Listing> listings_;
     std::set<FileId> created_, written_;
     std::set<Name> unseen_changes_;
+    Name awaited_;  // The guest has looked up no other new name since this one.
     Name checked_to_;
     FileId listing_checked_to_{};
 };

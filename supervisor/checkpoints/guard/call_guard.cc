@@ -28,6 +28,11 @@ bool is_in_image(const Epoch& epoch, HomeTid tid) {
 
 bool may_close(CallClass kind) { return kind == CallClass::closes || kind == CallClass::duplicates; }
 
+// gawk does that to its stderr.
+bool sets_append_mode(const CallHead& call) {
+    return call.nr == SYS_fcntl && call.args[1] == F_SETFL && (call.args[2] & O_APPEND);
+}
+
 // Such a thread ends at a rollback, and its name with it.
 bool names_newer_thread(const Epoch& epoch, const CallHead& call) {
     return call.nr == SYS_prctl && call.args[0] == PR_SET_NAME && !is_in_image(epoch, call.tid);
@@ -115,7 +120,10 @@ bool CallGuard::complete(Process& p, Protection& guest, const CallHead& head, in
                          std::span<const int> pair) {
     auto& undo = present(guest.epoch).undo;
     if (!undo.complete(protections_.context_of(p, guest), head.tid, result, pair)) return false;
-    if (may_close(class_of(head.nr, head.args)) && undo.delays_close(p.pid)) hasten_checkpoint(guest);
+    if (!may_close(class_of(head.nr, head.args)) || !undo.delays_close(p.pid)) return true;
+    // `sort -o` replaces its stdout at its start. Most forks close a pipe too, but they are not meant.
+    if (!present(guest.epoch).checkpoint.has_pages) protections_.grant_advance(p.pid);
+    hasten_checkpoint(guest);
     return true;
 }
 
@@ -262,6 +270,7 @@ Verdict CallGuard::admit(Thread& t, const CallHead& head, View body) {
     bool only_waits = is_behind_others || !guest->epoch->output.is_empty();
     if (only_waits) guest->misses = 0;
     auto pid = p.pid;
+    if (guest->epoch->undo.publishes_name(head) || sets_append_mode(head)) protections_.grant_advance(pid);
     bool tries_checkpoint =
         RepeatRules::prefers_checkpoint(*guest, protections_.context_of(p, *guest), head, paths_of(head, body));
     if (!tries_checkpoint && may_repeat(p, *guest, head, body)) return {};

@@ -21,6 +21,11 @@ public:
         auto& earned = accounts_[pid].balance.earned;
         earned = std::max(earned, kShare * seconds);
     }
+    // The process gets at once what it would have earned after its first seconds.
+    void grant_advance(HomePid pid) {
+        constexpr double kAdvanceCpuS = 4;
+        note_cpu_time(pid, kAdvanceCpuS);
+    }
     void note_fork(HomePid parent, HomePid child) {
         accounts_[parent].children.insert(child);
         accounts_[child] = {.parent = parent};

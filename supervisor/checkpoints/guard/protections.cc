@@ -57,8 +57,13 @@ Protection* Protections::find(HomePid pid) {
 bool Protections::ends_soon(HomePid pid) const {
     constexpr double kLongestShortStayS = 4;
     const auto& guest = *guests_.at(pid);
-    return guest.mode != RecoverMode::always && monotonic_seconds() - guest.schedule.since() < kLongestShortStayS &&
-           hooks_.is_short_task(pid);
+    return guest.mode != RecoverMode::always && !guest.has_advance &&
+           monotonic_seconds() - guest.schedule.since() < kLongestShortStayS && hooks_.is_short_task(pid);
+}
+
+void Protections::grant_advance(HomePid pid) {
+    budgets_.grant_advance(pid);
+    guests_.at(pid)->has_advance = true;
 }
 
 UndoLog::Context Protections::context_of(const Process& p, Protection& guest) {
@@ -69,7 +74,8 @@ UndoLog::Context Protections::context_of(const Process& p, Protection& guest) {
             .sharers = guest.sharers,
             .must_be_certain = guest.mode == RecoverMode::always,
             .repeats_files = guest.mode == RecoverMode::repeat,
-            .has_own_root = p.identity_changed};
+            .has_own_root = p.identity_changed,
+            .begins_again = guest.epoch && !guest.epoch->checkpoint.has_pages};
 }
 
 void Protections::expose(Process& p, const std::string& why, std::string_view call, bool is_by_files) {

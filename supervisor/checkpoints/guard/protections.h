@@ -37,6 +37,7 @@ struct Protection {
     unsigned misses = 0;        // Checkpoints that were taken for a call, and in which that call did not run.
     bool was_accessed = false;  // Another process has used its memory since the last checkpoint began.
     bool is_exposed_by_files = false;
+    bool has_advance = false;  // It gets checkpoints even if it is a short task.
 
     [[nodiscard]] bool is_protected() const {
         return epoch && epoch->restorable() && epoch->undo.inputs().check_unseen_changes();
@@ -78,6 +79,8 @@ public:
     Protection* find(HomePid);
     // Such a guest gets no checkpoint but the image with which it has begun.
     [[nodiscard]] bool ends_soon(HomePid) const;
+    // For an effect that tasks make before they have earned a checkpoint.
+    void grant_advance(HomePid);
     [[nodiscard]] const auto& all() const { return guests_; }
     UndoLog::Context context_of(const Process&, Protection&);
 

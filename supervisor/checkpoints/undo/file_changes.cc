@@ -29,7 +29,9 @@ std::string moved_by_others(const TrackedOffset& offset) {
 }
 
 std::string opened_by_others(const WrittenFile& file) {
-    return fmt::format("another process has opened {}", path_of_written(file));
+    const auto uses = file.watch->uses();
+    const auto* use = uses.is_read && !uses.is_opened ? "it or another process has read" : "another process has opened";
+    return fmt::format("{} {}", use, path_of_written(file));
 }
 
 // A sharer may hold the offset's lock while it waits for a page from a server of the job.

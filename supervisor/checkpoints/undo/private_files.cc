@@ -20,6 +20,7 @@ void add_event(PrivateFiles::Uses& uses, uint32_t mask) {
         uses.is_opened |= mask == IN_OPEN;
         uses.is_closed |= mask != IN_OPEN;
     } else {
+        uses.is_read |= mask == IN_ACCESS;
         uses.is_met = true;
     }
 }

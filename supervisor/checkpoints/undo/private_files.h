@@ -20,6 +20,7 @@ public:
         bool is_written = false;
         bool is_closed = false;  // An open file of it has ended.
         bool is_met = false;     // In a way that nothing can explain any more.
+        bool is_read = false;    // The event does not tell by whom.
         FileId file{};
     };
     // It ends when this is destroyed.

@@ -30,6 +30,8 @@ public:
         // A change to a file is left in place if it later turns out that it cannot be taken back.
         bool repeats_files = false;
         bool has_own_root = false;
+        // A rollback would start the program from its beginning.
+        bool begins_again = false;
     };
     struct Original {
         UniqueFd file;  // Invalid if the descriptor was not open.
@@ -53,6 +55,8 @@ public:
 
     // False if the call has an effect that cannot be taken back.
     bool admit(const Context&, const CallHead&, CallClass, Paths = {});
+    // For a call that has not been admitted: whether it leaves a directory or an empty file, on which others may rely.
+    bool publishes_name(const CallHead&);
     // For a call whose effect stays at a rollback. False if that would leave something else wrong.
     bool admit_repeated(const Context&, const CallHead&, Paths);
     // For a call that has no effect if it fails. `complete` reports its success.
@@ -147,6 +151,7 @@ private:
     bool note_input(const Context&, int number, Descriptor&);
     bool rely_on_sharers(const Context&, int number, int copy);
     bool admit_on_descriptor(const Context&, const CallHead&, CallClass);
+    bool is_last_descriptor_of_marker(int number);
     bool admit_close(const Context&, int number);
     bool complete_close(const Context&, int number);
     bool let_close_happen(const Context&, int number, const Descriptor&);
@@ -172,6 +177,7 @@ private:
     WrittenFile* adopt(const Context&, int number, WrittenFile::Content, bool may_repeat);
     std::optional<FileId> own_name_at(const NamePlace&);
     void forget_written(FileId);
+    void bypass_link(const Context&, const CallHead&, const CallPath&, const NamePlace&);
     bool drop_name(const NamePlace&, FileId);
 
     static std::string plain_path(const Context&, const CallHead&, const CallPath&);

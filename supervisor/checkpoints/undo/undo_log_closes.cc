@@ -18,12 +18,29 @@ bool is_held_by_parent(HomePid pid, int number, int copy) {
 
 }  // namespace
 
+// A file that stays empty tells others something by its name alone, and they leave no trace when they look.
+bool UndoLog::is_last_descriptor_of_marker(int number) {
+    const auto found = known_.find(number);
+    const auto* written = found == known_.end() ? nullptr : changes_.find(found->second.id);
+    if (!written || written->content != WrittenFile::Content::created || !written->is_own()) return false;
+    struct stat facts{};
+    return written->expected == 0 && fstat(written->path.get(), &facts) == 0 && (facts.st_mode & (S_IRWXG | S_IRWXO)) &&
+           std::ranges::count(known_, found->second.id, [](const auto& each) { return each.second.id; }) == 1;
+}
+
+bool UndoLog::publishes_name(const CallHead& call) {
+    if (call.nr == SYS_close) return is_last_descriptor_of_marker(static_cast<int>(call.args[0]));
+    if (call.nr == SYS_dup2 || call.nr == SYS_dup3) return is_last_descriptor_of_marker(static_cast<int>(call.args[1]));
+    return directory_mode_of(call.nr, call.args).has_value();
+}
+
 // Our copy keeps a reader from seeing the end of a pipe, and a watcher from hearing that a file is written. It must
 // not keep a lock held, or a program from being executed.
 bool UndoLog::admit_close(const Context& context, int number) {
     using enum Descriptor::Kind;
     const auto& descriptor = known_.at(number);
     if (auto found = obstacles(context); found.may_hold_lock || found.lacks_numbers) return false;
+    if (is_last_descriptor_of_marker(number) && !(context.repeats_files && changes_.keep(descriptor.id))) return false;
     if (originals_.contains(number)) return true;
     // The text that a reader of /proc is in the middle of belongs to the descriptor's number.
     if (descriptor.kind == proc_file) return false;

@@ -1,8 +1,10 @@
-// The rule for a guest's own files: it may do anything to a file or directory that it has created since its checkpoint,
-// and to the content of a file that it has emptied without having looked at it. Each change is judged by a look before
-// the call, and confirmed by one afterwards.
+// The rule for a guest's own files: it may do anything to a file or private directory that it has created since its
+// checkpoint, and to the content of a file that it has emptied without having looked at it. Each change is judged by a
+// look before the call, and confirmed by one afterwards.
 #include <fcntl.h>
 #include <sys/syscall.h>
+
+#include <filesystem>
 
 #include "loader/dump/original_files.h"
 #include "protocol/base/file_systems.h"
@@ -160,11 +162,13 @@ bool UndoLog::admit_creation(const Context& context, const CallHead& call, const
 }
 
 // A second run empties the file again. Until then it finds it empty, so it must not have looked at earlier content.
+// After a checkpoint in mid-run, that content may be the program's result so far, which a second run need not improve.
 bool UndoLog::admit_emptying(const Context& context, const CallHead& call, const CallPath& path,
                              const struct stat& facts) {
     const auto id = id_of_facts(facts);
     const auto* known = changes_.find(id);
     const bool loses_content = known ? known->original > 0 : facts.st_size > 0;
+    if (loses_content && !context.begins_again) return false;
     if (loses_content && (known || inputs_.is_needed(id) || may_be_system_file(context, call, path))) return false;
     if (known ? known->is_kept || known->is_written_by_others() : !changes_.has_room()) return false;
     const bool may_lease = facts.st_uid == geteuid() || geteuid() == 0;
@@ -196,6 +200,18 @@ void UndoLog::forget_written(FileId id) {
     changes_.forget(id);
 }
 
+// Before a name of the guest's own goes away. A symbolic link and a directory's ".." may have led it to other files.
+void UndoLog::bypass_link(const Context& context, const CallHead& call, const CallPath& path, const NamePlace& place) {
+    std::error_code error;
+    const auto entry = fmt::format("/proc/self/fd/{}/{}", place.directory->get(), place.name);
+    const auto target = std::filesystem::read_symlink(entry, error);
+    const std::filesystem::path name = path.absolute(call.tid, context.has_own_root);
+    if (error)
+        inputs_.bypass_link(context.pid, context.has_own_root, name / "..", name.parent_path());
+    else
+        inputs_.bypass_link(context.pid, context.has_own_root, name, name.parent_path() / target);
+}
+
 // The guest has removed this name of its own. A file that has none left is the guest's alone, unless it was met before.
 bool UndoLog::drop_name(const NamePlace& place, FileId id) {
     own_names_.forget(place);
@@ -216,6 +232,9 @@ bool UndoLog::admit_new_name(const Context& context, const CallHead& call, Paths
     const auto place = place_of_path(context, call, paths.back());
     if (!place) return (is_missing_error(errno) || errno == EINVAL) && expect_failure(call);
     if (place->look()) return expect_failure(call);
+    // Another run may find a directory there and rely on it, which leaves no trace. Only a temporary one is private.
+    const bool is_for_others = directory_mode_of(call.nr, call.args).value_or(0) & (S_IRWXG | S_IRWXO);
+    if (is_for_others && !own_names_.has(place->directory_id)) return false;
     std::optional<FileId> linked;
     if (paths.size() > 1) {
         const auto source = place_of_path(context, call, paths.front());
@@ -239,6 +258,7 @@ bool UndoLog::admit_removal(const Context& context, const CallHead& call, const 
     if (place ? place->is_free() : is_missing_error(errno)) return expect_failure(call);
     const auto id = place ? own_name_at(*place) : std::nullopt;
     if (!place || !id) return false;
+    bypass_link(context, call, path, *place);
     inputs_.before_change_in(place->directory->get());
     return expect(call, CallClass::changes_file, [this, place = *place, id = *id](const Context&, int64_t) {
         return place.is_free() && drop_name(place, id);
@@ -253,6 +273,8 @@ bool UndoLog::admit_rename(const Context& context, const CallHead& call, Paths p
     const auto id = own_name_at(*source), replaced = own_name_at(*target);
     if (!id || id == replaced || !(replaced || target->is_free()) || !own_names_.has_room_at(*target)) return false;
     if (auto* written = changes_.find(*id)) written->may_repeat &= may_stay(context, call, paths.back());
+    bypass_link(context, call, paths.front(), *source);
+    if (replaced) bypass_link(context, call, paths.back(), *target);
     inputs_.before_change_in(source->directory->get());
     inputs_.before_change_in(target->directory->get());
     return expect(call, CallClass::changes_file,

@@ -67,6 +67,17 @@ bool has_signal_for_later_state(const DeputyProcess& p, const Checkpoint& checkp
     });
 }
 
+// A transfer that is half done cannot be left, and the thread at the other end has died with the node. A rollback
+// closes such a stream, so nobody sees its flags.
+void unblock_own_streams(const DeputyProcess& p, const UndoLog& undo) {
+    for (const auto& [tid, t] : p.threads) {
+        if (!t->call.runs_guest_call()) continue;
+        const auto number = static_cast<int>(t->call.active()->call.guest[0]);
+        if (!undo.is_own_stream(number)) continue;
+        if (const auto stream = get_descriptor(p.pidfd.get(), p.pid, number)) fcntl(stream.get(), F_SETFL, O_NONBLOCK);
+    }
+}
+
 void plan_action_rollback(DeputyProcess& p, const ActionChanges& changes) {
     auto& homecoming = *p.homecoming;
     auto& image = present(homecoming.image);
@@ -153,6 +164,7 @@ bool Recovery::step(Process& p, Rollback& rollback) {
         if (!guest->epoch) return on_failure(p, guest->exposed_by), false;
         bool holds_output = late_writes_.output().holds([&](auto author) { return author.pid == p.pid; });
         if (p.stopped || holds_output) return false;
+        unblock_own_streams(p, guest->epoch->undo);
         if (auto calls = stop_calls(p, guest->epoch->checkpoint); calls != Calls::over) return calls == Calls::changed;
         auto inputs = guest->epoch->undo.inputs().check_for_rollback(p.pid);
         if (inputs && !*inputs) on_failure(p, inputs->error().what);

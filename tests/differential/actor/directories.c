@@ -92,8 +92,8 @@ static long do_rename(char** w) { return rename(w[0], w[1]); }
 static long do_link(char** w) { return link(w[0], w[1]); }
 // TARGET PATH
 static long do_symlink(char** w) { return symlink(w[0], w[1]); }
-// PATH
-static long do_mkdir(char** w) { return mkdir(w[0], 0755); }
+// PATH [MODE]
+static long do_mkdir(char** w) { return mkdir(w[0], w[1] && *w[1] ? (mode_t)number(w[1]) : 0755); }
 // PATH
 static long do_rmdir(char** w) { return rmdir(w[0]); }
 // PATH. It removes the file, or creates it if there is none.
