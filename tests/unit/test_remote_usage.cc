@@ -33,6 +33,30 @@ TEST_CASE("a child's usage on nodes is in the answer to its wait, and counts for
     CHECK(usage.children(none_is_gone).user_us == 2'500'000);
 }
 
+TEST_CASE("a wait's answer has its child's usage, although the child was found gone before the answer") {
+    ProcessMemory memory;
+    memory.through(HomeTid(getpid()));
+    auto all_are_gone = [](HomePid) { return true; };
+    RemoteUsage usage;
+    auto seconds_in_answer = [&] {
+        rusage answer{};
+        usage.add_to_answer(SYS_wait4, {7, 0, 0, reinterpret_cast<uint64_t>(&answer)}, 7, memory, all_are_gone);
+        return answer.ru_utime.tv_sec;
+    };
+    usage.add_child(HomePid(7), 7, {2'000'000, 0, 0}, all_are_gone);
+    CHECK(usage.children(all_are_gone).user_us == 2'000'000);
+    CHECK(seconds_in_answer() == 2);
+    CHECK(usage.children(all_are_gone).user_us == 2'000'000);
+
+    // In a pid namespace only the id that the parent sees is used again.
+    usage.on_id_reused(HomePid(8), 7);
+    CHECK(seconds_in_answer() == 0);
+    usage.add_child(HomePid(8), 7, {3'000'000, 0, 0}, [](HomePid) { return false; });
+    usage.on_id_reused(HomePid(9), 7);
+    CHECK(seconds_in_answer() == 0);
+    CHECK(usage.children(all_are_gone).user_us == 5'000'000);
+}
+
 TEST_CASE("children that are waited for unseen are counted, and their records do not pile up") {
     RemoteUsage usage;
     auto all_are_gone = [](HomePid) { return true; };

@@ -10,6 +10,9 @@
 namespace omx {
 namespace {
 
+// Far more children than can end between a wait's return and its stop.
+constexpr size_t kMostFoundGone = 1024;
+
 CpuUse as_cpu_use(const NodeUsage& used) { return {used.user_us, used.system_us, static_cast<int64_t>(used.peak_kib)}; }
 
 // `at` is in front of the number, and behind it afterwards.
@@ -32,14 +35,19 @@ bool reads_usage(uint64_t nr) { return nr == SYS_wait4 || nr == SYS_waitid || nr
 bool is_reaped(HomePid pid) { return kill(pid.value, 0) < 0 && errno == ESRCH; }
 
 void RemoteUsage::add_child(HomePid pid, pid_t seen_id, const NodeUsage& used, const IsGone& is_gone) {
-    // An entry of this id belongs to an earlier process, which has been waited for unseen.
-    bool is_reused = std::ranges::count(unwaited_, pid, &Child::pid) > 0 ||
-                     std::ranges::count(unwaited_, seen_id, &Child::seen_id) > 0;
-    if (is_reused || unwaited_.size() >= next_sweep_) {
-        children([&](HomePid each) { return each == pid || is_gone(each); });
+    on_id_reused(pid, seen_id);
+    if (unwaited_.size() >= next_sweep_) {
+        children(is_gone);
         next_sweep_ = 2 * unwaited_.size() + 8;
     }
     unwaited_.push_back({pid, seen_id, used});
+}
+
+void RemoteUsage::on_id_reused(HomePid pid, pid_t seen_id) {
+    auto namesake = std::ranges::find(unwaited_, seen_id, &Child::seen_id);
+    HomePid earlier = namesake == unwaited_.end() ? pid : namesake->pid;
+    children([&](HomePid each) { return each == pid || each == earlier; });
+    std::erase_if(found_gone_, [&](const Child& child) { return child.seen_id == seen_id; });
 }
 
 std::vector<HomePid> RemoteUsage::unwaited_children() const {
@@ -49,7 +57,13 @@ std::vector<HomePid> RemoteUsage::unwaited_children() const {
 }
 
 const NodeUsage& RemoteUsage::children(const IsGone& is_gone) {
-    std::erase_if(unwaited_, [&](const Child& child) { return is_gone(child.pid) && (waited_.add(child.used), true); });
+    std::erase_if(unwaited_, [&](const Child& child) {
+        if (!is_gone(child.pid)) return false;
+        waited_.add(child.used);
+        found_gone_.push_back(child);
+        if (found_gone_.size() > kMostFoundGone) found_gone_.pop_front();
+        return true;
+    });
     return waited_;
 }
 
@@ -63,8 +77,13 @@ void RemoteUsage::add_to_answer(uint64_t nr, const CallArgs& args, int64_t resul
         return;
     }
     auto ended = EndedChild::of(nr, args, result, memory);
-    auto child = ended ? std::ranges::find(unwaited_, ended->id, &Child::seen_id) : unwaited_.end();
-    if (!ended || child == unwaited_.end()) return;
+    if (!ended) return;
+    auto child = std::ranges::find(unwaited_, ended->id, &Child::seen_id);
+    if (child == unwaited_.end()) {
+        auto counted = std::ranges::find(found_gone_, ended->id, &Child::seen_id);
+        if (counted != found_gone_.end()) add_to_rusage(memory, ended->usage_at, as_cpu_use(counted->used));
+        return;
+    }
     add_to_rusage(memory, ended->usage_at, as_cpu_use(child->used));
     if (!ended->is_reaped) return;
     waited_.add(child->used);

@@ -1,6 +1,7 @@
 // What home's kernel does not know of a process's resource usage, apart from its own CPU time (remote_cpu_time.h): its
 // peak memory on nodes, and what its children have used there. Home adds these to all answers, wherever the process is.
 #pragma once
+#include <deque>
 #include <functional>
 
 #include "loader/dump/proc_view.h"
@@ -28,6 +29,8 @@ public:
 
     // The child is about to exit. It counts from when it has been waited for, under the id that its parent sees.
     void add_child(HomePid, pid_t seen_id, const NodeUsage&, const IsGone&);
+    // A new child has these ids, so an earlier one with either has been waited for unseen.
+    void on_id_reused(HomePid, pid_t seen_id);
     [[nodiscard]] std::vector<HomePid> unwaited_children() const;
     // Of those that have been waited for.
     const NodeUsage& children(const IsGone&);
@@ -47,6 +50,8 @@ private:
 
     std::vector<Child> unwaited_;
     NodeUsage waited_;
+    // The latest that were found gone and are part of `waited_`. The wait that has reaped one may be unanswered yet.
+    std::deque<Child> found_gone_;
     uint64_t peak_kib_ = 0;
     size_t next_sweep_ = 0;
 };

@@ -122,8 +122,8 @@ void UsageWatch::on_settling(Process& p, const Process* parent) {
                : needs_watch(p);
     if (!parent) return;
     if (p.watch.for_usage && parent->tripwires) p.tripwires = parent->tripwires->for_child(p);
-    // An earlier child with this id has been waited for unseen.
-    table_.process(parent->pid)->usage.children([&](HomePid child) { return child == p.pid; });
+    auto seen_id = static_cast<pid_t>(parent->ids.id_of(HomeTid(p.pid.value)));
+    table_.process(parent->pid)->usage.on_id_reused(p.pid, seen_id);
 }
 
 void UsageWatch::on_exit(Process& p) {
