@@ -210,12 +210,15 @@ bool ends_what_it_met(const GuestThread& t, user_regs_struct& r, const siginfo_t
     return true;
 }
 
-// Likewise where it is asked home before it has made the call again.
+// Likewise where it is asked home before it has made the call again, or before home has begun that.
 void put_into_call(const GuestThread& t, user_regs_struct& r) {
     siginfo_t none{};
     auto child = [&](auto& s) { return waits_for_child(static_cast<uint32_t>(t.made_again.nr), call_arguments(r), s.info); };
     bool returns = std::ranges::any_of(t.undelivered, child) || std::ranges::any_of(t.process->signals, child);
-    if (!returns) ends_what_it_met(t, r, none);
+    if (returns || ends_what_it_met(t, r, none)) return;
+    const auto& at = t.made_again;
+    bool has_left_it = r.orig_rax == at.nr && r.rip == at.rip + 2 && static_cast<int64_t>(r.rax) == -abi::kErestartNoIntr;
+    if (at.interrupted && has_left_it) r.rax = static_cast<uint64_t>(-int64_t{at.interrupted});
 }
 
 // It stands in front of a relative sleep of which so much was left at that moment: in its place it sleeps until the

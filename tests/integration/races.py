@@ -367,3 +367,30 @@ def case_a_recorded_violation_fails_its_test(ctx):
     complaints = ctx.stage.finish()
     record.unlink()
     ctx.expect(len(complaints) == 1 and "records a violation" in complaints[0], f"{complaints}")
+
+
+class ReturnBeforeTheCall(Plan):
+    """Calls a new guest home while the call in which it had left still waits for the deputy, and signals it then."""
+
+    def begin(self, tracer):
+        if not tracer.is_worker:
+            tracer.set(Point("outgoing:restored"), lambda *_: tracer.set(Point("errand.post:munmap"), self._hold))
+
+    def _hold(self, tracer, pid):
+        tracer.hold(Point("", until="incoming:dumping", patience_ms=LONG_PATIENCE_MS))
+        tracer.set(Point("call.queue:read"), lambda *_: self.request(tracer, pid, mover.HOME))
+        tracer.set(Point("incoming:transferring"), lambda *_: os.kill(pid, signal.SIGUSR1))
+
+
+def case_a_signal_ends_a_read_that_has_migrated_there_and_back(ctx):
+    program = "import os, signal; signal.signal(10, lambda *_: os._exit(3)); print(flush=True); os.read(0, 1)"
+    with ctx.stage.with_hold_points():
+        plan = ctx.stage.holds.plan = ReturnBeforeTheCall()
+        process = ctx.start(ctx.stage.words("remote", ["/usr/bin/python3", "-S", "-c", program]))
+        read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+        supervisor, call = processes.tracer_of(process.pid), pathlib.Path(f"/proc/{process.pid}/syscall")
+        ctx.expect(mover.move(supervisor, process.pid, mover.HOME, ctx.stage.timeout_s) == "", "it did not come home")
+        wait_until(ctx, lambda: call.read_text().startswith("0 0x0 ") and state_of(process.pid) == "S", "no read")
+        mover.move(supervisor, process.pid, mover.AWAY, ctx.stage.timeout_s)
+        ctx.expect(process.wait(ctx.stage.timeout_s) == 3, "its handler has not run")
+    return plan.finish()

@@ -278,6 +278,7 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     if (from_home && end_rest_call(regs, p.vdsos.ours.start, p.memory)) tracee::set_registers(t.tid, regs);
     // A step into a handler ends before its first instruction. Without one it might end behind a call and other stops, and kill.
     if (!p.handlers.contains(signal) && !(TaskStatus(t.tid).mask("SigCgt") & bit(signal))) return injector_.resume(t, {PTRACE_CONT, signal});
+    t.made_again = {};  // The next call at that site may be on another file, which never gives EINTR.
     hide_stub_from_handler(t, regs);
     t.entering_handler = signal;
     injector_.resume(t, {PTRACE_SINGLESTEP, signal});

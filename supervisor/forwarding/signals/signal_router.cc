@@ -220,6 +220,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         if (meaning != Disposition::ignored) end_long_write(t), t.sleeps_here.reset();
         if (signal != SIGCONT && meaning == Disposition::ignored) wait_on_at_home(t);
         else end_what_begins_again(t, info);
+        if (meaning == Disposition::handled) t.interrupted_at = {};
         if (meaning == Disposition::handled) end_rest_call_at_home(t);
         return go_on_at_home(p, tid, signal);
     }
