@@ -2,13 +2,14 @@
 import contextlib
 import fcntl
 import os
+import pathlib
 import signal
 
 from automatic_saves import CLEANS_UP, expect_restored, is_ended, saving_job
 from context import guests_of, supervisor_of
 from harness import processes
 from harness.cluster import await_value
-from saving import QUIET, SAVED, Saves
+from saving import FAILURE, QUIET, SAVED, Saves
 
 CHILD = "child = os.fork() or signal.pause()\n"
 # A connection waits at its socket until there is a file called "stopped".
@@ -154,3 +155,29 @@ def case_the_last_save_is_tried_again_and_says_why_it_fails(ctx):
         job = saving_job(saves, setup)
         job.terminate()
         is_ended(saves, job, -signal.SIGTERM, err=f"the job is not saved to .*{reason}")
+
+
+def case_a_process_that_waits_for_its_last_save_does_not_migrate(ctx):
+    saves = Saves(ctx)
+    job = saving_job(saves, CHILD)
+    saves.call("migrate", job.pid, "home")
+    with saver_held(saves) as has_come:
+        job.terminate()
+        await_value(has_come, bool, "a saver")
+        saves.ends(saves.start("migrate", job.pid, ctx.stage.node().address), FAILURE, err="its job is being saved")
+    is_ended(saves, job, -signal.SIGKILL, err=SAVED)
+
+
+def case_guests_return_after_a_save_that_a_hang_up_has_met(ctx):
+    saves = Saves(ctx)
+    job = saving_job(saves, "signal.signal(signal.SIGHUP, lambda *_: os.write(1, b'reloaded\\n'))\n" + CHILD
+                     + "if not child: os._exit(0)")
+    child = int(saves.ask(job, "child"))
+    await_value(lambda: pathlib.Path(f"/proc/{child}/syscall").read_text(), lambda now: now[:3] == "34 ", "its pause")
+    with saver_held(saves) as has_come:
+        os.kill(child, signal.SIGHUP)
+        await_value(has_come, bool, "a saver")
+        saves.call("save", job.pid, f"{saves.file}.manual")
+    ctx.expect(saves.line_of(job).startswith("reloaded"), "the handler has not run")
+    saves.await_guest(job.pid)
+    saves.finish(job)

@@ -3,7 +3,6 @@ import json
 import os
 import pathlib
 import signal
-import subprocess
 
 from context import guests_of, read_line, wait_until
 from harness import processes
@@ -37,14 +36,6 @@ class Saves(Script):
     def __init__(self, ctx):
         super().__init__(ctx)
         self.file, self.work = pathlib.Path(ctx.stage.directory, "job.omx"), pathlib.Path(ctx.stage.work)
-
-    def ends(self, process, *wanted, **more):
-        try:
-            return super().ends(process, *wanted, **more)
-        except subprocess.TimeoutExpired as timeout:
-            lines = [line for pid in processes.descendants()
-                     for line in (processes.describe(pid), *processes.describe_threads(pid))]
-            raise RuntimeError("\n".join([f"{timeout}; it has said {timeout.stderr}", *lines])) from None
 
     def on_node(self):
         return "--on", self.ctx.stage.node().address

@@ -139,6 +139,8 @@ bool AutomaticSaves::holds_back(const DeputyThread& t, const siginfo_t& info) {
         return false;
     }
     held_[{p.pid, signal}] = KnownProcess::of(p.pid).value_or(KnownProcess());
+    // It stops before a saver comes, and a migration must not find its threads at rest. The freezer ends this.
+    table_.keep_all_at_home(true);
     if (!is_between_tries_) stop(p);
     awaits_freeze_ = true;
     tell_leader(SaveNotice::save_now);

@@ -71,7 +71,11 @@ bool JobFreezer::answers(uint64_t client, const AskFrame& ask) {
         table_.keep_all_at_home(true);
         for (const auto& [pid, p] : table_.processes())
             if (p->state.is_wanted_home() && !recalled_.contains(pid)) pinned_.insert(pid);
-        recalled_.clear();
+        // Those that an earlier save has left at home must still go back.
+        std::erase_if(recalled_, [this](HomePid pid) {
+            const auto* p = table_.process(pid);
+            return !p || !p->is_in_its_own_code();
+        });
     }
     terms_ = *terms, step_ = step;
     is_freezing_ |= step == JobRequest::freeze;
@@ -176,8 +180,8 @@ bool JobFreezer::tend() {
     constexpr std::chrono::milliseconds kReportEvery{100};
     automatic_.release_file_at_end();
     if (report_.tally().is_killed() && !client_) return false;
-    if (!client_ && !stops_.empty() && !automatic_.holds_signal_of({})) return thaw_threads(), true;
-    if (!client_) return send_back();
+    if (!client_ && !table_.keeps_all_at_home()) return send_back();
+    if (!client_ && automatic_.holds_signal_of({})) return false;
     if (!control_.has(client_)) return release(), true;
     if (step_ == JobRequest::none) return false;
     auto waits = advance();
@@ -198,7 +202,13 @@ bool JobFreezer::tend() {
     return report_.tally().is_killed();
 }
 
-void JobFreezer::thaw_threads() {
+void JobFreezer::release() {
+    client_ = 0, step_ = JobRequest::none;
+    if (report_.tally().is_killed()) return recalled_.clear();
+    if (std::exchange(is_freezing_, false) && terms_.is_automatic) automatic_.on_thaw(terms_.tries_again);
+    table_.keep_all_at_home(automatic_.holds_signal_of({}));
+    for (auto pid : std::exchange(opened_, {}))
+        if (auto* p = table_.process(pid)) inject_prctl(*p, injector_, stops_, PR_SET_DUMPABLE, 0);
     for (auto [tid, status] : std::exchange(stops_, {})) {
         auto* t = table_.thread(tid);
         if (!t || t->call.state() != DeputyCall::State::resting) continue;
@@ -207,16 +217,6 @@ void JobFreezer::thaw_threads() {
         t->call.run_at_home();
         t->process->state.ask(Next::replay_stop, tid, status);
     }
-}
-
-void JobFreezer::release() {
-    client_ = 0, step_ = JobRequest::none;
-    if (report_.tally().is_killed()) return recalled_.clear();
-    if (std::exchange(is_freezing_, false) && terms_.is_automatic) automatic_.on_thaw(terms_.tries_again);
-    table_.keep_all_at_home(false);
-    for (auto pid : std::exchange(opened_, {}))
-        if (auto* p = table_.process(pid)) inject_prctl(*p, injector_, stops_, PR_SET_DUMPABLE, 0);
-    thaw_threads();
     for (const auto& [pid, p] : table_.processes())
         if (p->state.is_held_for(Hold::hand_over)) p->state.ask(Next::place_program);
     for (auto pid : std::exchange(pinned_, {})) recalled_.erase(pid);

@@ -53,7 +53,6 @@ private:
     bool waits_to_begin(const DeputyProcess&) const;
     Status dump(HomePid);
     void release();
-    void thaw_threads();
     bool send_back();
 
     Hooks hooks_;
