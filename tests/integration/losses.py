@@ -97,6 +97,8 @@ def start_careless(ctx, site, setup, *places):
 def case_the_command_of_a_job_with_a_loss_cannot_choose_its_status(ctx):
     """After `migrate home` the command is not traced."""
     setups = (EXITS, EXITS + "signal.signal(15, lambda *_: os._exit(0))", EXITS + "signal.signal(15, signal.SIG_IGN)",
+              EXITS + "import ctypes; signal.signal(15, lambda *_: (ctypes.CDLL(None).prctl(4, 0),"
+                      " signal.signal(15, signal.SIG_DFL), signal.raise_signal(15)))",  # As `timeout` does.
               "signal.pthread_sigmask(0, [15]); after_worker = threading.Thread(target=os._exit, args=[0]).start")
     with mortal_cluster(ctx, lab7=(), lab8=()) as site:
         for places in [], ["home"], ["lab7"], ["lab8"], ["lab8", "home"]:

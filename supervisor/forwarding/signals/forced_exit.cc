@@ -2,14 +2,25 @@
 
 #include <sys/syscall.h>
 
+#include <algorithm>
+
 #include "loader/tracing/tracee.h"
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/base/options/run_options.h"
 
 namespace omx {
+namespace {
+
+constexpr uint64_t kExit32 = 1, kExitGroup32 = 252;
+
+}  // namespace
+
+bool is_in_exit_group(const DeputyThread& t) {
+    user_regs_struct regs{};
+    return tracee::registers(t.tid, regs) && regs.orig_rax == (is_64_bit(regs) ? SYS_exit_group : kExitGroup32);
+}
 
 void force_exit_status(const DeputyThread& t) {
-    constexpr uint64_t kExit32 = 1, kExitGroup32 = 252;
     user_regs_struct regs{};
     if (!tracee::registers(t.tid, regs)) return;
     const auto nr = regs.orig_rax;
@@ -20,10 +31,15 @@ void force_exit_status(const DeputyThread& t) {
 
 bool exit_from_stop(const DeputyThread& t) {
     const bool is_deputy = t.process->slots && !t.call.is_at_home();
-    const auto instruction =
+    auto instruction =
         is_deputy ? blob_address(omx_blob_called) - abi::kSyscallBytes : tracee::syscall_instruction_in(t.tid);
     user_regs_struct regs{};
-    if (!instruction || !tracee::registers(t.tid, regs) || !is_64_bit(regs)) return false;
+    if (!tracee::registers(t.tid, regs) || !is_64_bit(regs)) return false;
+    // `timeout` makes itself non-dumpable, which hides its memory, and then raises its child's signal.
+    constexpr std::array<uint64_t, 3> kRaisingCalls{SYS_kill, SYS_tgkill, SYS_rt_sigprocmask};
+    if (!instruction && std::ranges::contains(kRaisingCalls, regs.orig_rax))
+        instruction = regs.rip - abi::kSyscallBytes;
+    if (!instruction) return false;
     regs.rip = *instruction;
     regs.rax = SYS_exit_group;
     regs.rdi = kExitOurFailure;

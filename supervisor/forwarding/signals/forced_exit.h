@@ -11,5 +11,7 @@ void force_exit_status(const DeputyThread&);
 bool exit_from_stop(const DeputyThread&);
 // Resumes the thread from the delivery stop of a signal that would kill its process.
 void deliver_fatal_signal(const DeputyProcess&, HomeTid, int signal);
+// Whether a stopped thread has called exit_group.
+bool is_in_exit_group(const DeputyThread&);
 
 }  // namespace omx

@@ -311,7 +311,8 @@ void Termination::meet_fate(Process& p, const Fate& fate) {
 void Termination::resume_exit(Thread& t) {
     auto has_ended = [](const auto& each) { return each.second->call.has_ended(); };
     const bool is_last = std::ranges::all_of(t.process->threads, has_ended);
-    if (is_last && t.process->watch.delays_exit) {
+    // A thread that exit_group kills out of another stop may pass its exit stop unseen, and then none seems last.
+    if (t.process->watch.delays_exit && (is_last || is_in_exit_group(t))) {
         t.exit_is_delayed = true;
         return losses_.tell_canceller({t.process->pid, ExitNews::Kind::is_exiting});
     }

@@ -5,7 +5,6 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/clocks.h"
-#include "supervisor/links/control/control_socket.h"
 
 namespace omx {
 namespace {
@@ -62,8 +61,8 @@ private:
 
 }  // namespace
 
-Result<SupervisorPeer> reach_supervisor(pid_t supervisor) {
-    auto connection = OMX_VALUE(connect_to_supervisor(supervisor));
+Result<SupervisorPeer> reach_supervisor(pid_t supervisor, std::span<const ControlName> names) {
+    auto connection = OMX_VALUE(connect_to_supervisor(supervisor, names));
     return SupervisorPeer{std::make_unique<Link>(plain_channel(std::move(connection.socket)), Loop::none()),
                           connection.user};
 }
@@ -71,9 +70,10 @@ Result<SupervisorPeer> reach_supervisor(pid_t supervisor) {
 std::vector<JobListing> list_jobs(const std::vector<pid_t>& supervisors, Deadline deadline, JobRequest request) {
     std::vector<JobListing> listings(supervisors.size());
     std::vector<ListRequest> requests;
+    const auto names = supervisors.size() > 1 ? control_names() : std::vector<ControlName>();
     for (size_t i = 0; i < supervisors.size(); i++) {
         listings[i].supervisor = supervisors[i];
-        if (auto peer = reach_supervisor(supervisors[i]))
+        if (auto peer = reach_supervisor(supervisors[i], names))
             requests.emplace_back(std::move(*peer), listings[i], request);
         else
             listings[i].silent = peer.error().code == EAGAIN;

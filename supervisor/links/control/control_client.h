@@ -6,6 +6,7 @@
 #include "protocol/base/waiting.h"
 #include "protocol/recovery/messages.h"
 #include "protocol/transport/link.h"
+#include "supervisor/links/control/control_socket.h"
 #include "supervisor/links/control/job_status.h"
 
 namespace omx {
@@ -16,7 +17,7 @@ struct SupervisorPeer {
     std::unique_ptr<Link> link;
     uid_t user = 0;
 };
-Result<SupervisorPeer> reach_supervisor(pid_t supervisor);
+Result<SupervisorPeer> reach_supervisor(pid_t supervisor, std::span<const ControlName> names = {});
 
 struct JobListing {
     pid_t supervisor = 0;

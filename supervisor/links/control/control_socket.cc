@@ -65,12 +65,14 @@ std::vector<pid_t> find_supervisors(std::span<const HomePid> residents) {
     return {found.begin(), found.end()};
 }
 
-Result<ControlConnection> connect_to_supervisor(pid_t supervisor) {
+Result<ControlConnection> connect_to_supervisor(pid_t supervisor, std::span<const ControlName> names) {
     auto usual = fmt::format("{}{}", kPrefix, supervisor);
     auto connection = connect_by_name(usual, supervisor);
     if (connection) return connection;
-    for (const auto& name : control_names()) {
-        if (!name.text.starts_with(usual + "-")) continue;
+    const auto listed = names.empty() ? control_names() : std::vector<ControlName>();
+    const auto prefix = usual + "-";
+    for (const auto& name : names.empty() ? std::span(listed) : names) {
+        if (name.supervisor != supervisor || !name.text.starts_with(prefix)) continue;
         if (auto other = connect_by_name(name.text, supervisor)) return other;
     }
     auto& error = connection.error();

@@ -40,8 +40,9 @@ struct ControlConnection {
     uid_t user = 0;
 };
 // Connects to a socket that this very process listens on as its present user. Never waits: the error's code is EAGAIN
-// if a socket of that name has a full backlog.
-Result<ControlConnection> connect_to_supervisor(pid_t supervisor);
+// if a socket of that name has a full backlog. If the usual name fails, it looks in `names`, or without any in
+// control_names(). Whoever asks many passes them, because each name that another user binds would cost one listing.
+Result<ControlConnection> connect_to_supervisor(pid_t supervisor, std::span<const ControlName> names = {});
 
 struct ProcessUsers {
     uid_t real = 0, effective = 0;

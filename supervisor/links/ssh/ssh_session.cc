@@ -55,7 +55,8 @@ std::string last_line_of(std::string_view text) {
 // repeated.
 bool was_dropped(std::string_view said, std::chrono::steady_clock::duration after) {
     bool is_bare = said.starts_with("Connection closed by ") || said.starts_with("Connection reset by ");
-    return said.contains("exchange_identification") || (is_bare && after < std::chrono::seconds(3));
+    bool is_banner_unsent = said.starts_with("banner exchange: ") && said.contains("Broken pipe");
+    return said.contains("exchange_identification") || is_banner_unsent || (is_bare && after < std::chrono::seconds(3));
 }
 
 }  // namespace
