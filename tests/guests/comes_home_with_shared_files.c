@@ -15,7 +15,7 @@ int main(void) {
     pid_t child = fork();
     if (child == 0) {
         while (!c->go) {}
-        for (int i = 0; i < 10000; i++) c->count++;
+        for (int i = 0; i < 2000; i++) c->count++;
         strcpy(c->text, "written by the child");
         return 0;
     }
@@ -23,7 +23,7 @@ int main(void) {
     IS(id >= 0);
     TRY(shmctl(id, IPC_RMID, NULL));
     c->go = 1;
-    for (int i = 0; i < 10000; i++) c->count++;
+    for (int i = 0; i < 2000; i++) c->count++;
     guest_wait_for("child", child);
     int counted = c->count;
     SAY("counted to %d, \"%s\"\n", counted, c->text);

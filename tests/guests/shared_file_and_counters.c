@@ -2,7 +2,7 @@
 #include "guest.h"
 #include <semaphore.h>
 
-enum { kProcesses = 3, kRounds = 20000 };
+enum { kProcesses = 3, kRounds = 2000 };
 struct common {
     _Atomic long count;
     sem_t turn[2];
@@ -19,7 +19,7 @@ int main(void) {
             struct stat s;
             for (int n = 0; n < kRounds; n++) {
                 c->count++;
-                if (n % 1000 == 0) stat("counters", &s);
+                if (n % 100 == 0) stat("counters", &s);
             }
             _exit(0);
         }

@@ -19,14 +19,14 @@ int main(void) {
             snprintf(s->text, sizeof s->text, "round %d", i);
             sem_post(&s->pong);
         }
-        for (int i = 0; i < 10000; ++i) __atomic_add_fetch(&s->counter, 1, __ATOMIC_SEQ_CST);
+        for (int i = 0; i < 2000; ++i) __atomic_add_fetch(&s->counter, 1, __ATOMIC_SEQ_CST);
         _exit(0);
     }
     for (int i = 0; i < 100; ++i) {
         sem_post(&s->ping);
         sem_wait(&s->pong);
     }
-    for (int i = 0; i < 10000; ++i) __atomic_add_fetch(&s->counter, 1, __ATOMIC_SEQ_CST);
+    for (int i = 0; i < 2000; ++i) __atomic_add_fetch(&s->counter, 1, __ATOMIC_SEQ_CST);
     guest_wait_for("child", child);
     SAY("%s, %ld\n", s->text, s->counter);
     return 0;

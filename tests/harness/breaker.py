@@ -12,6 +12,7 @@ import sys
 import time
 
 IMAGE, ARRIVAL = 12, 48
+BULK_BYTES = 16384
 # No frame can be seen under TLS. Both handshakes and the longest hello take fewer bytes than this.
 TLS_HANDSHAKE, TLS_GREETING_BYTES = b"\x16\x03", 3500
 
@@ -33,7 +34,7 @@ class Connection:
     def may_break_from_now_on(self):
         chance = self.breaker.chance
         self.last_moment = time.monotonic() + chance.uniform(0.001, self.breaker.longest_s)
-        self.bytes_left = int(10 ** chance.uniform(0, 7))
+        self.bytes_left = int(10 ** chance.uniform(0, 8))
 
     def look_at_frames(self, data):
         """Of what home says at first: its first frame tells what the connection is."""
@@ -67,6 +68,9 @@ class Connection:
             return True
         except OSError:
             return False
+        # A frame is resent whole, so a large one would never pass on a machine that is too slow for the time limit.
+        if self.last_moment is not None and len(data) >= BULK_BYTES:
+            self.last_moment = time.monotonic() + self.breaker.longest_s
         if source is self.home:
             self.look_at_frames(data)
         if self.bytes_left is not None:

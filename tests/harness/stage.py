@@ -334,14 +334,17 @@ class Stage:
             if mover.returncode == 0:
                 self.moves["home" if place == "home" else "away"] += 1
 
-    def _autopsy(self, process, out, err):
+    def describe_hang(self):
+        """Returns where each process waits. It then ends the jobs, which leave their events."""
         there = processes.descendants()
-        report = [f"not finished after {self.timeout_s} s; processes:"]
-        for pid in there:
-            report += [processes.describe(pid), *processes.describe_threads(pid)]
-        report += ["stdout so far: " + repr(out[-800:]), "stderr so far: " + repr(err[-800:])]
+        report = [line for pid in there for line in (processes.describe(pid), *processes.describe_threads(pid))]
         flight_records.save_after_a_hang()
         processes.kill_all(pid for pid in there if pid not in self.node_pids())
+        return "\n".join(report)
+
+    def _autopsy(self, process, out, err):
+        report = [f"not finished after {self.timeout_s} s; processes:", self.describe_hang()]
+        report += ["stdout so far: " + repr(out[-800:]), "stderr so far: " + repr(err[-800:])]
         process.wait()
         processes.leftovers(self.node_pids())
         return "\n".join(report)

@@ -136,7 +136,7 @@ def case_a_stalled_next_supervisor_holds_up_only_the_deputy_in_transit(ctx):
     """The process has left its supervisor for good by then, and so outlives it."""
     with ctx.stage.with_hold_points():
         plan = ctx.stage.holds.plan = AtEvent("process:handing_over")
-        site = TwoNodes(ctx)
+        site = TwoNodes(ctx, lost="exit")  # The command is lost, which would cancel the job.
         pid, source = site.fork(), tracer_of(site.job.pid)
         plan.action = lambda _: os.kill(site.target, signal.SIGSTOP)
         with concurrent.futures.ThreadPoolExecutor() as pool:

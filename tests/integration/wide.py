@@ -191,6 +191,7 @@ def case_wide_takes_no_lock_of_the_dynamic_loader(ctx, script):
 
 @in_big_cluster
 def case_wide_keeps_the_threads_of_joblibs_workers_at_their_size(ctx, script):
+    ctx.stage.timeout_s = max(ctx.stage.timeout_s, 120)  # One command takes some 8 s of CPU time.
     program = ('import joblib, os; print(*joblib.Parallel(2)([joblib.delayed(os.getenv)("OMP_NUM_THREADS")]), '
                'joblib.effective_n_jobs(-1))')
     threads, _ = answer(script, f"/usr/bin/python3 -c '{program}'", "--home").split()

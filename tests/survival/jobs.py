@@ -38,6 +38,9 @@ def save(results):
 SAVES_AT_END = WRITING_TASK + "save(list(compute()))\n"
 # If the balancer moves such a task in mid-run, its scratch directory is older than its image.
 SAVES_THROUGHOUT = WRITING_TASK + "save(compute())\n"
+MAKES_DIRECTORIES = WRITING_TASK + """os.makedirs(f"out-sweep/runs/{number}")
+save(list(compute()))
+"""
 # Each works on the file `data` or its like, and writes below out-sweep. {} stands for the number of the run.
 TOOLS = {
     "gzip": "sh -c 'exec gzip -9n <data >out-sweep/{}.gz'",
@@ -48,7 +51,7 @@ TOOLS = {
     "perl": "perl -ne 'BEGIN { open O, \">out-sweep/{}\" } $s += $_ for unpack \"C*\"; print O $s, $/' data",
     "sqlite3": "sqlite3 out-sweep/{}.db 'create table t (a)' '.import data t' 'create index i on t (a)'",
     "convert": "convert -size 900x900 gradient: -swirl {} -blur 0x4 out-sweep/{}.ppm",
-    "samtools": "samtools sort --no-PG -m 2M -o out-sweep/{}.bam reads.sam",
+    "samtools": "sh -c 'exec samtools sort --no-PG -m 2M -o out-sweep/{}.bam reads.sam 2>out-sweep/{}.log'",
     "Rscript": "Rscript sweep.R {}",
 }
 MCLAPPLY = """task <- function(n) { s <- 0; for (i in 1:3e6) s <- s + i %% n; s }
@@ -143,6 +146,7 @@ JOBS = {
     "sweep": writing_sweep(SAVES_AT_END, 12, 3, 25, must_survive_all=True),
     "sweep-16": writing_sweep(SAVES_AT_END, 40, 40, 12, least_guests=16, must_survive_all=True),
     "scratch-16": writing_sweep(SAVES_THROUGHOUT, 40, 40, 12, least_guests=16),
+    "directories": writing_sweep(MAKES_DIRECTORIES, 12, 3, 25),
     "mclapply": Job("Rscript tasks.R", lambda: {"tasks.R": MCLAPPLY}, needs=("Rscript",)),
     "snakemake": Job("snakemake --cores 3", lambda: {"Snakefile": SNAKEFILE, "task.py": TASK}, needs=("snakemake",)),
     "bwa": Job("bash -o pipefail -c 'bwa mem genome.fa reads.fa | samtools sort -o out-sorted.bam'", genome_and_reads,

@@ -112,8 +112,8 @@ class Tiers(InDirectory):
         lines = self.driver([("good", "true", ["a"]), ("bad", "echo the reason; false", ["a"]),
                              ("absent", "exit 77", ["alone"]), ("long", "false", ["soak", "alone"])],
                             "build", status=1)
-        self.assertEqual(lines[-4:],
-                         ["  the reason", "failed: bad", "skipped: absent", "1 passed, 1 failed, 1 skipped"])
+        self.assertEqual(lines[-5:], ["  the reason", "failed: bad", "  the reason",
+                                      "skipped: absent", "1 passed, 1 failed, 1 skipped"])
 
     def test_a_terminal_gets_one_line_with_the_time_left(self):
         self.driver([("good", "true", ["a"]), ("bad", "false", ["a"]), ("last", "true", ["alone"])], "build", status=1)

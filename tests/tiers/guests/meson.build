@@ -43,7 +43,8 @@ foreach name, guest : guests
     movable += name
   endif
   title = 'guest ' + name.replace('_', ' ')
-  arguments = [runner, 'guest', name] + run_arguments
+  # The time-out only finds hangs, and a busy guest shares its CPU with two other tests.
+  arguments = [runner, 'guest', name] + (name in busy_guests ? ['--timeout=120'] : []) + run_arguments
   users = name + '.c' in ask_for_the_user and not is_slow ? [] : ['--users=nobody']
   test(title, python, args: arguments + ['--modes=' + modes] + users, depends: [programs, guest], suite: 'guests', timeout: 300)
   if name not in notice_moves and not is_slow
