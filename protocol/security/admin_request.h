@@ -10,7 +10,7 @@ struct AdminOrder {
     static constexpr std::string_view kLogs = "logs", kFollowLog = "follow";
     // Each line of its output is a GuestRow in hexadecimal.
     static constexpr std::string_view kGuests = "guests";
-    // If these succeed, the connection ends with the node. The forced ones end guests that cannot leave.
+    // If these succeed, the connection may end with the node. The forced ones end guests that cannot leave.
     static constexpr std::string_view kStop = "stop", kLeave = "leave", kForcedStop = "forcestop",
                                       kForcedLeave = "forceleave";
     // It needs no signature. The gate accepts it if the caller is a member, and does nothing.

@@ -30,6 +30,11 @@ echo "$@" >>"$XDG_CONFIG_HOME/systemctl.log"
 eval "set -- $(sed -n 's/^ExecStart=//p' "$XDG_CONFIG_HOME"/systemd/user/*.service)"
 setsid "$@" </dev/null >/dev/null 2>&1 &
 """
+WAITING_SYSTEMCTL = """#!/bin/sh
+cd "$XDG_CONFIG_HOME"
+: >waiting
+read -r _ <proceed
+"""
 
 
 def with_stand_ins(ctx, member, systemctl="#!/bin/sh\nexit 1\n"):
@@ -225,6 +230,26 @@ def case_a_member_that_shuts_down_during_a_destroy_is_not_left_with_its_key(ctx)
     if not has_key:
         await_exit(ctx, head)
     has_survived(ctx, job)
+
+
+def case_a_destroy_learns_that_a_member_has_left_after_its_node_has_exited(ctx):
+    head = with_stand_ins(ctx, Member(ctx.stage, "head")).found()
+    far = with_stand_ins(ctx, Member(ctx.stage, "far"), WAITING_SYSTEMCTL).join(head)
+    await_value(head.usable_nodes, ["far", "head"].__eq__, "both nodes")
+    unit, proceed = far.directory / "systemd/user/omxsup-cluster.service", far.directory / "proceed"
+    unit.parent.mkdir(parents=True)
+    unit.touch()
+    os.mkfifo(proceed)
+    for path in unit.parent, proceed:
+        ctx.stage.user.give(path)
+    destroy = ctx.start(head.words("cluster", "destroy", "--force"))
+    # The member disables its unit after the drain, and before it deletes its keys.
+    await_value((far.directory / "waiting").exists, bool, "the call of systemctl")
+    far.stop_node()
+    proceed.write_text("\n")
+    out, err = destroy.communicate(timeout=ctx.stage.timeout_s)
+    ctx.expect(destroy.returncode == 0 and b"far has left" in out and not os.listdir(far.keys), out + err)
+    await_exit(ctx, head)
 
 
 def case_an_alias_never_stands_for_a_name(ctx):

@@ -83,6 +83,8 @@ Status start_admin_order(TlsChannel& channel, const AdminOrder& order) {
     std::signal(SIGCHLD, SIG_IGN);  // The gate needs no child's status, and so never has to reap one.
     OMX_TRY(start_helper(nullptr, {channel.fd()}, [&] {
         std::signal(SIGCHLD, SIG_DFL);
+        // The caller must learn that the keys are deleted, even if the node has exited first.
+        if (order.verb == AdminOrder::kLeave || order.verb == AdminOrder::kForcedLeave) prctl(PR_SET_PDEATHSIG, 0);
         prepare_connection(channel.fd(), kPatienceSeconds);
         return serve_admin_order(channel, order) ? 0 : 1;
     }));

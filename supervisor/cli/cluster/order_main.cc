@@ -13,7 +13,7 @@
 namespace omx {
 namespace {
 
-// The process that relays the output dies with the node. It has sent a line when it has taken the next one.
+// systemd kills the relay of the output with the node. The relay has sent a line when it has taken the next one.
 void await_relay() {
     constexpr int kMostLooks = 5000;
     for (const char* next : {"\n", ""}) {

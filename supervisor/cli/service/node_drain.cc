@@ -80,7 +80,8 @@ Result<std::vector<GuestRow>> NodeDrain::await_guests(const OnProgress& on_progr
         // A caller that has gone is noticed by this write, so it is repeated.
         on_progress("waiting for guests to leave: " + guests_by_owner(status->rows));
     }
-    if (!status) return std::unexpected(status.error());
+    // A node that has exited meanwhile has no guests.
+    if (!status && node_is_running()) return std::unexpected(status.error());
     return std::vector<GuestRow>();
 }
 
