@@ -81,12 +81,11 @@ Epoch Epoch::awaiting_pages(Checkpoint from, std::optional<Epoch> previous) {
     if (!previous) return epoch;
     epoch.undo = std::move(previous->undo);
     epoch.undo.cut();
-    epoch.note_mapped_files();
     epoch.previous_ = std::move(static_cast<RollbackPoint&>(*previous));
     return epoch;
 }
 
-// A rollback maps them again.
+// A rollback maps them again, so the guest must not empty them.
 void Epoch::note_mapped_files() {
     for (const auto& key : checkpoint.image.files) undo.inputs().note_needed({key.device, key.inode});
     for (const auto& file : checkpoint.files)
