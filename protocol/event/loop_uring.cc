@@ -49,6 +49,8 @@ public:
         }
         if (result != 0) return fail_errno("io_uring_setup", -result);
         open_ = true;
+        // A child's mapping would keep the ring alive, and with it each socket that is polled.
+        if (int error = io_uring_ring_dontfork(&ring_)) return fail_errno("io_uring", -error);
         if (!(ring_.features & IORING_FEAT_EXT_ARG)) return fail("io_uring: no timeouts before Linux 5.11");
         return {};
     }

@@ -1,10 +1,12 @@
 """Seeing, stopping, starting and destroying a whole cluster from the machine with the cluster key."""
 import contextlib
+import errno
 import os
 import pathlib
 import re
 import shutil
 import signal
+import socket
 
 from context import read_line
 from harness import processes
@@ -68,6 +70,12 @@ def lab(ctx, *aliases):
 
 def is_running(member):
     return member.call("ctl")[0] == 0
+
+
+def is_listening(address):
+    host, _, port = address.rpartition(":")
+    with socket.socket() as probe:
+        return probe.connect_ex((host, int(port))) != errno.ECONNREFUSED
 
 
 def await_exit(ctx, member):
@@ -245,7 +253,10 @@ def case_a_destroy_learns_that_a_member_has_left_after_its_node_has_exited(ctx):
     destroy = ctx.start(head.words("cluster", "destroy", "--force"))
     # The member disables its unit after the drain, and before it deletes its keys.
     await_value((far.directory / "waiting").exists, bool, "the call of systemctl")
-    far.stop_node()
+    far.node.process.kill()
+    far.node.process.wait()
+    ctx.stage.forget(far.node)
+    await_value(lambda: is_listening(far.node.address), False.__eq__, "the end of the killed node's listener")
     proceed.write_text("\n")
     out, err = destroy.communicate(timeout=ctx.stage.timeout_s)
     ctx.expect(destroy.returncode == 0 and b"far has left" in out and not os.listdir(far.keys), out + err)
