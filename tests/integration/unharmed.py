@@ -10,6 +10,7 @@ from attaching import ask, attach, end_of_attach, place_of, refused
 from context import FAR_MODES, guest_of, read_line, supervisor_of, tracer_of, wait_until
 from fake_node import FakeNode
 from harness.frames import ARRIVAL, EXPECT, EXPECTED, KILL
+from harness.member import Member
 from programs import compiled
 
 HEADERS = "#define _GNU_SOURCE\n" + "".join(f"#include <{name}.h>\n" for name in (
@@ -372,6 +373,37 @@ def case_detach_and_migrate_home_in_a_half_done_transfer(ctx):
         if command == "detach":
             ctx.expect((tracer_of(pid), tracer_of(int(tid))) == (0, 0), f"{call}: it is still traced")
         expect_outcome(ctx, process, b"xx", b"home\nwhole, intact\n", f"{call}, {command}")
+
+
+WRITES_UNDER_A_TIMER = HEADERS + r"""
+#include <sys/time.h>
+static char block[1500000];
+static void tick(int number) {}
+int main(void) {
+    int ends[2];
+    pipe(ends);
+    if (!fork()) {
+        close(ends[1]);
+        while (read(ends[0], block, 30000) > 0) usleep(1000);
+        return 0;
+    }
+    signal(SIGALRM, tick);
+    setitimer(ITIMER_REAL, &(struct itimerval){{0, 1000}, {0, 1000}}, 0);
+    write(1, "ready\n", 6);
+    while (poll(&(struct pollfd){0, POLLIN}, 1, 0) <= 0) write(ends[1], block, sizeof block);
+    puts("done");
+}"""
+
+
+def case_detach_ends_when_a_signal_ends_the_write_that_it_waits_for(ctx):
+    program = built(ctx, WRITES_UNDER_A_TIMER)
+    head = Member(ctx.stage, "head").found()
+    # The signal has to come between two stops, which it does in about one round of eight.
+    for _ in range(30):
+        process, _ = started(ctx, head.words("run", "--", program))
+        head.omxsup("detach", process.pid)
+        ctx.expect(tracer_of(process.pid) == 0, "it is still traced")
+        ctx.expect(ctx.end(process, b"x") == (0, b"done\n", b""), "it has not ended well")
 
 
 def case_half_done_transfer_survives_a_second_migration(ctx):

@@ -217,6 +217,8 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         if (meaning == Disposition::fatal && dies_when_all_are_home(p, tid, signal)) return;
         if (meaning == Disposition::fatal && p.watch.forces_exit) return deliver_fatal_signal(p, tid, signal);
         if (meaning == Disposition::fatal && leaves_core(signal)) p.state.dump_core(signal);
+        // A detach that has waited for the write needs another stop.
+        if (meaning != Disposition::ignored && t.long_write && may_be_let_go(p)) interrupt(t);
         if (meaning != Disposition::ignored) end_long_write(t), t.sleeps_here.reset();
         if (signal != SIGCONT && meaning == Disposition::ignored) wait_on_at_home(t);
         else end_what_begins_again(t, info);
