@@ -158,3 +158,37 @@ def case_doctor_recognises_a_user_namespace_without_rights(ctx):
         status, out, _ = machine.call(FIRST, "omxsup", "doctor", "--json")
         found = next(line for line in json.loads(out)["findings"] if line["what"].startswith("namespaces"))
         ctx.expect(status == 1 and "AppArmor" in found["detail"] and "`userns,`" in found["remedy"], f"it says {found}")
+
+
+REUSES_A_PID = """
+import os, time
+def fork_as(pid):
+    while True:
+        with open("/proc/sys/kernel/ns_last_pid", "w") as last:
+            last.write(str(pid - 1))
+        child = os.fork()
+        if (child or os.getpid()) == pid:
+            return child
+        os.waitpid(child, 0) if child else os._exit(0)
+for _ in range(2):
+    if not fork_as(20000):
+        print(os.getpid(), flush=True)
+        os.read(0, 1)
+        began = time.process_time()
+        while time.process_time() < began + 1:
+            pass
+        print(began, flush=True)
+        os._exit(0)
+    os.wait()
+"""
+
+
+def case_a_guest_does_not_get_the_cpu_time_of_an_earlier_one_with_its_pid(ctx):
+    with two_machines(ctx) as (here, _):
+        job = here.start(ROOT, "omxsup", "run", "--", "python3", "-Sc", REUSES_A_PID)
+        for _ in range(2):
+            here.omxsup(ROOT, "migrate", int(read_line(job.stdout.fileno(), ctx.stage.timeout_s)), "there")
+            os.write(job.stdin.fileno(), b"x")
+            began = float(read_line(job.stdout.fileno(), ctx.stage.timeout_s))
+            ctx.expect(began < 1, f"a new process has used {began} s")
+        finish(ctx, job)

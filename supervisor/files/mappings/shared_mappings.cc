@@ -89,7 +89,8 @@ Status DeputyMappings::send_arrival(Process& p, View image) {
     auto& d = *p.departure;
     for (auto& f : d.shared) OMX_TRY(shared_.make_exclusive(*f, d.company->all));
     d.state.advance(MigrationPhase::mapping);
-    if (auto& used = p.remote_cpu.total()) link_.send(FrameType::used, 0, UsedFrame{p.pid, *used});
+    // Even if it is zero, because the node may remember another process of this number.
+    link_.send(FrameType::used, 0, UsedFrame{p.pid, p.remote_cpu.total().value_or(CpuTimeUsed())});
     tell_shared();
     ArrivalFrame arrival{.pid = p.pid, .monotonic = d.monotonic, .shared = {}, .in_place = d.in_place, .image = image};
     for (size_t i = 0; i < d.shared.size(); i++)
