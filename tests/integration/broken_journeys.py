@@ -11,7 +11,7 @@ import time
 from attaching import ask, attach, refused
 from context import read_line
 from fake_node import FakeNode
-from harness.frames import ARRIVAL, EXPECT, EXPECTED, IMAGE_DONE, KILL, PAGES, READY, text
+from harness.frames import ARRIVAL, EXPECT, EXPECTED, IMAGE_DONE, KILL, PAGES, READY, USED, text
 
 
 def case_killed_while_its_family_leaves(ctx):
@@ -59,7 +59,7 @@ def case_node_speaks_late(ctx):
     asked = ctx.start([ctx.stage.omxsup, "migrate", str(pid), "fake"])
     node.expect(EXPECT)
     node.link.send(EXPECTED, said + b"\0\0")
-    node.expect(ARRIVAL)
+    node.expect(USED), node.expect(ARRIVAL)
     node.link.send(EXPECTED, said + b"\0\0")                        # the second one's answer: no room yet
     node.link.send(READY, said + text(b""))
     node.expect(PAGES)

@@ -6,7 +6,7 @@ import socket
 import struct
 
 from harness.frames import (ACTIVITY, ARRIVAL, CACHE, CALL, CLOCK, EXPECT, EXPECTED, GO_ON, GONE, HELLO, IMAGE,
-                            IMAGE_DONE, NAMES, PAGES, PING, PROC_ASK, PROC_TOLD, READY, REPLY, frame, text)
+                            IMAGE_DONE, NAMES, PAGES, PING, PROC_ASK, PROC_TOLD, READY, REPLY, USED, frame, text)
 
 READ, WRITE, LSEEK, CLONE, GETPPID = 0, 1, 8, 56, 110
 TOKEN = bytes(range(16))
@@ -122,7 +122,7 @@ class FakeNode:
         """A process that was running at home. It is never heard of again."""
         pid = struct.pack("<i", self.expect(EXPECT))
         self.link.send(EXPECTED, pid + b"\0\0")                   # and no room for its memory while it runs
-        self.expect(ARRIVAL)
+        self.expect(USED), self.expect(ARRIVAL)
         self.link.send(READY, pid + text(b""))
         self.expect(PAGES)
         self.link.send(IMAGE_DONE, pid + text(b""))

@@ -215,7 +215,7 @@ def case_timers_of_cpu_time_go_wherever_their_process_does(ctx):
     fake.take_link()
     fake.expect(EXPECT)
     fake.link.send(EXPECTED, struct.pack("<ibb", process.pid, 0, 0))
-    fake.expect(ARRIVAL)
+    fake.expect(USED), fake.expect(ARRIVAL)
     fake.link.send(IMAGE_DONE, struct.pack("<i", process.pid) + text(b"no room"))
     ctx.expect(asked.wait(ctx.stage.timeout_s) == 125, "it is away")
     fake.close()

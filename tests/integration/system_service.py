@@ -175,8 +175,8 @@ for _ in range(2):
         print(os.getpid(), flush=True)
         os.read(0, 1)
         began = time.process_time()
-        while time.process_time() < began + 1:
-            pass
+        while time.process_time() < began + 0.5:
+            sum(range(1000000))
         print(began, flush=True)
         os._exit(0)
     os.wait()
@@ -184,11 +184,14 @@ for _ in range(2):
 
 
 def case_a_guest_does_not_get_the_cpu_time_of_an_earlier_one_with_its_pid(ctx):
-    with two_machines(ctx) as (here, _):
+    with two_machines(ctx) as (here, there):
+        # Otherwise the tests that run beside this one starve the guest.
+        pathlib.Path(there.path("/etc/omxsup/policy.toml")).write_text("[node]\nguest-nice = 0\n")
+        there.omxsup(ROOT, "ctl", "reload")
         job = here.start(ROOT, "omxsup", "run", "--", "python3", "-Sc", REUSES_A_PID)
         for _ in range(2):
             here.omxsup(ROOT, "migrate", int(read_line(job.stdout.fileno(), ctx.stage.timeout_s)), "there")
             os.write(job.stdin.fileno(), b"x")
             began = float(read_line(job.stdout.fileno(), ctx.stage.timeout_s))
-            ctx.expect(began < 1, f"a new process has used {began} s")
+            ctx.expect(began < 0.5, f"a new process has used {began} s")
         finish(ctx, job)

@@ -9,7 +9,7 @@ import struct
 from attaching import ask, attach, end_of_attach, place_of, refused
 from context import FAR_MODES, guest_of, read_line, supervisor_of, tracer_of, wait_until
 from fake_node import FakeNode
-from harness.frames import ARRIVAL, EXPECT, EXPECTED, KILL
+from harness.frames import ARRIVAL, EXPECT, EXPECTED, KILL, USED
 from harness.member import Member
 from programs import compiled
 
@@ -214,7 +214,7 @@ def case_interrupted_attach_calls_the_move_off(ctx):
     node.take_link()
     node.expect(EXPECT)
     node.link.send(EXPECTED, struct.pack("<i", process.pid) + b"\0\0")
-    node.expect(ARRIVAL)
+    node.expect(USED), node.expect(ARRIVAL)
     attached.send_signal(signal.SIGINT)
     node.expect(KILL)
     end_of_attach(ctx, attached)
@@ -243,7 +243,7 @@ def case_an_aborted_move_leaves_no_mapping_of_a_shared_file(ctx):
     node.take_link()
     node.expect(EXPECT)
     node.link.send(EXPECTED, struct.pack("<i", process.pid) + b"\0\0")
-    node.expect(ARRIVAL)
+    node.expect(USED), node.expect(ARRIVAL)
     os.write(process.stdin.fileno(), b"x")
     attached.send_signal(signal.SIGINT)
     node.expect(KILL)
