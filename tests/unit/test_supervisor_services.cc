@@ -1,7 +1,10 @@
 // The supervisor's services, without a Job.
 #include <doctest/doctest.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
+
+#include <filesystem>
 
 #include "protocol/wire/frame_type.h"
 #include "supervisor/base/counters/stats.h"
@@ -161,6 +164,24 @@ TEST_CASE_FIXTURE(Services, "a file_get is answered with its range") {
     CHECK(std::string_view(reinterpret_cast<const char*>(piece.data.data()), piece.data.size()) == "two");
     CHECK(sender.open_gets() == 0);
     CHECK(stats.files_fetched == 1);
+}
+
+TEST_CASE_FIXTURE(Services, "a file_get that arrives after its migration was given up keeps the access time") {
+    constexpr timespec kLongAgo[] = {{1000000, 0}, {1000000, 0}};
+    std::string path = std::filesystem::temp_directory_path() / "omxsup-mapped-XXXXXX";
+    UniqueFd file{mkstemp(path.data())};
+    REQUIRE(write(file.get(), "text", 4) == 4);
+    auto handle = files.register_file(kPid, UniqueFd(dup(file.get()))).value().handle;
+    kept.forget(kPid);
+    REQUIRE(futimens(file.get(), kLongAgo) == 0);
+    sender.on_file_get(7, {.handle = handle, .offset = 0, .bytes = 4});
+    sender.send_some();
+    unlink(path.c_str());
+    auto frame = sent(FrameType::file_data);
+    CHECK(decode<FileData>(frame.body).value().data.size() == 4);
+    struct stat attributes{};
+    REQUIRE(fstat(file.get(), &attributes) == 0);
+    CHECK(attributes.st_atime == kLongAgo[0].tv_sec);
 }
 
 TEST_CASE_FIXTURE(Services, "a node that asks for a released file gets an error") {

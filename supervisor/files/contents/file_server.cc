@@ -76,7 +76,8 @@ const NamedFile* FileServer::begin_read(uint64_t handle) {
 
 ssize_t NamedFile::read(uint64_t offset, Bytes& to) const {
     auto own = reader.lock();                   // reading by the program's own open file would count as an access
-    bool silently = own && is_path_only(own->get());
+    // The reader is gone if the process runs at home by now.
+    bool silently = own ? is_path_only(own->get()) : is_data_file(fd.get());
     int file = own && !silently ? own->get() : fd.get();
     MappedPiece mapped(file, offset, silently ? to.size() : 0);
     return read_silently(file, offset, mapped.bytes(), to);
