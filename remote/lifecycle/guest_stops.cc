@@ -3,6 +3,7 @@
 #include "protocol/recorder/flight_recorder.h"
 #include "remote/lifecycle/guest_stops.h"
 
+#include <asm/vsyscall.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 
@@ -77,6 +78,7 @@ void GuestStops::on_stop(Thread& t, int status) {
 void GuestStops::on_trace_stop(Thread& t) {
     if (!t.process->listener) return restorer_.on_stub_exec_stop(t);
     if (!tracee::registers(t.tid, t.at_stop)) return;
+    if (t.at_stop.rip >= VSYSCALL_ADDR) return forwarder_.answer_vsyscall(t);
     auto nr = static_cast<uint32_t>(t.at_stop.orig_rax);
     if (nr == SYS_rt_sigreturn && t.process->stage != Process::Stage::running) return restorer_.start_image(t);
     if (t.process->homing && !clones_.has_to_clone(t)) return note_held_wait(t), injector_.rerun_held_call(t);             // at home

@@ -193,6 +193,21 @@ void SyscallForwarder::begin_life_call(Thread& t, uint64_t notification, uint32_
     forward(t, notification, nr, args);
 }
 
+// The kernel kills a thread that leaves this stop at another address. So it is neither held here nor made to call again.
+void SyscallForwarder::answer_vsyscall(Thread& t) {
+    auto regs = t.at_stop;
+    const auto nr = static_cast<uint32_t>(regs.orig_rax);
+    const auto args = call_arguments(regs);
+    const bool is_folded = nr == SYS_getcpu && t.process->folds_cpus;
+    const auto result = is_folded ? setup_.numbering->answer(t, nr, args) : timekeeper_.told_time(t, nr, args);
+    if (result && *result != -EFAULT) {  // For a bad pointer, the kernel raises SIGSEGV.
+        end_call(regs, *result);
+        tracee::set_registers(t.tid, regs);
+    }
+    if (t.process->homing || t.process->frozen) interrupt(t);  // This stop may have consumed the former interrupt.
+    tracee::resume(t.tid);
+}
+
 bool SyscallForwarder::answered_here(Thread& t, uint64_t notification, uint32_t nr, const CallArgs& args) {
     auto result = timekeeper_.told_time(t, nr, args);
     if (!result && HomeUsage::is_question(nr, args)) result = timekeeper_.answer_usage(t, nr, args);

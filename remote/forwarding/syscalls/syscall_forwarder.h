@@ -35,6 +35,8 @@ public:
     void join(GuestRegistry&);
     void on_listener(Listener&);
     void on_call(Listener&, const seccomp_notif&);
+    // The filter has stopped the thread in time, gettimeofday or getcpu of the vsyscall page.
+    void answer_vsyscall(Thread&);
     bool forward(Thread&, uint64_t notification, uint32_t nr, const CallArgs&, bool both = false);
     bool begins_long_transfer(Thread&, const GuestCall&);
     void transfer_piece(Thread&, uint64_t notification);

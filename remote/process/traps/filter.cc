@@ -3,6 +3,7 @@
 #include "loader/stub/plan.h"
 #include "protocol/syscalls/table.h"
 #include "remote/process/traps/call_stops.h"
+#include <asm/vsyscall.h>
 #include <memory>
 #include <seccomp.h>
 #include <sys/mman.h>
@@ -93,8 +94,15 @@ void let_ours_through(FilterProgram& program, bool uses_stops) {
         BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, ~0u, 0, 1),
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | ENOSYS),
     });
+    // The kernel restarts no call from the vsyscall page, so a signal must not end the wait for its answer.
+    program.insert(program.end(), {
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, instruction_pointer) + 4),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, VSYSCALL_ADDR >> 32, 0, 1),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_TRACE),
+    });
     if (uses_stops)
         program.insert(program.end(), {
+            BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),
             BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, CallStops::kInstallCall, 1, 0),
             BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_TRACE | CallStops::kMark),
         });
