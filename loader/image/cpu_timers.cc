@@ -67,9 +67,7 @@ Result<std::vector<CpuTimerState>> parse_cpu_timers(std::string_view text, HomeP
 void add_limit_timers(std::vector<CpuTimerState>& timers, const rlimit& limit, uint64_t used_ns) {
     constexpr uint64_t second = 1'000'000'000;
     auto add = [&](int signal, rlim_t seconds, uint64_t interval_ns) {
-        auto raises_it = [&](auto& t) {
-            return t.left_ns && !t.silent && (t.kind == CpuTimerState::Kind::limit ? t.number : t.signal) == signal;
-        };
+        auto raises_it = [&](auto& t) { return t.left_ns && t.kind == CpuTimerState::Kind::limit && t.number == signal; };
         if (seconds > CpuTimerState::kMostNs / second || std::ranges::any_of(timers, raises_it)) return;
         auto end_ns = seconds * second;
         timers.push_back({CpuTimerState::Kind::limit, signal, end_ns > used_ns ? end_ns - used_ns : 1, interval_ns});

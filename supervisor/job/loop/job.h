@@ -161,10 +161,10 @@ private:
     HomeProcfs procfs_{{setup_, link_, stats_, kept_, table_, session_, file_server_},
         {.reply = std::bind_front(&SyscallServer::reply, &syscalls_),
          .ask_elsewhere = [this](const ProcPath& path, auto on_text) { return proc_queries_.ask(path, false, std::move(on_text)); },
-         .is_elsewhere = [this](HomeTid tid) { return group_.supervisor_of(tid) || residents_.has(HomePid(tid.value)); }}};
+         .is_elsewhere = [this](HomeTid tid) { return group_.supervisor_of(tid).has_value(); }}};
     ProcQueries proc_queries_{{loop_, link_, group_, table_, session_, procfs_}};
     LibuvUsers libuv_users_;
-    UsageWatch usage_{{link_, group_, table_, injector_, session_, procfs_, proc_queries_}};
+    UsageWatch usage_{{loop_, link_, group_, table_, injector_, session_, procfs_, proc_queries_}};
     LateWrites late_writes_{loop_, table_, report_, std::bind_front(&Job::on_frame, this)};
     DelegationServer delegations_{{setup_, loop_, link_, stats_, shared_, kept_, late_writes_.output(), table_, session_,
         late_writes_},

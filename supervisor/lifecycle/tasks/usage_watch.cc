@@ -46,8 +46,10 @@ void UsageWatch::join(MigrationRegistry& registry) {
         if (how == Resumption::left_home || how == Resumption::moved_on)
             for (auto child : p.usage.unwaited_children()) erase_on_node(child);
         // Its time on the node is committed only when its threads go on.
-        if (how == Resumption::came_home)
+        if (how == Resumption::came_home) {
             p.watch.for_usage = traits_.may_read_usage(p.pid, p.program) || needs_watch(p);
+            limits_.look_soon();
+        }
     };
     auto forget = [this](Process& p, ProgramEnd end) {
         readers_.forget(p.pid);
@@ -117,6 +119,7 @@ void UsageWatch::on_leaving(HomePid pid) {
 }
 
 void UsageWatch::on_settling(Process& p, const Process* parent) {
+    if (p.remote_cpu.total()) limits_.look_soon();
     p.watch.for_usage =
         parent ? parent->watch.for_usage && has_remote_processes() && traits_.may_read_processes(p.pid, p.program)
                : needs_watch(p);
@@ -208,6 +211,7 @@ bool UsageWatch::arm_tripwires(Thread& t, const user_regs_struct& regs) {
 
 // A wait that the interrupt has woken may have found its child before the thread stopped.
 void UsageWatch::on_event_stop(Thread& t) {
+    if (t.call.is_at_home() && t.process->remote_cpu.total()) limits_.look_soon();  // It may just have been attached.
     user_regs_struct regs{};
     if (arming_.empty() || !arming_.erase(t.tid) || !t.call.is_at_home() || !tracee::registers(t.tid, regs)) return;
     if (!reads_usage(regs.orig_rax) || static_cast<int64_t>(regs.rax) < 0) return;

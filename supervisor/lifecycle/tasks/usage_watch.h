@@ -7,11 +7,13 @@
 #include "supervisor/base/options/components.h"
 #include "supervisor/lifecycle/tasks/proc_readers.h"
 #include "supervisor/links/group/group_messages.h"
+#include "supervisor/migration/to_home/cpu_limits.h"
 #include "supervisor/process/records/program_traits.h"
 
 namespace omx {
 
 struct UsageWatchDeps {
+    Loop& loop_;
     Link& link_;
     SupervisorGroup& group_;
     ProcessTable& table_;
@@ -52,6 +54,7 @@ private:
 
     ProgramTraits traits_;
     ProcReaders readers_;
+    CpuLimits limits_{loop_, table_};
     std::set<HomePid> parents_;  // A child of theirs has left home.
     std::set<HomeTid> arming_;   // They have been interrupted to be watched, and have not stopped yet.
     double remote_until_ = 0;    // It is 0 while the job has no figures on nodes.

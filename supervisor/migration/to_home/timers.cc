@@ -1,6 +1,6 @@
-// Timers of CPU time count where their process runs: the node keeps them while it is away (remote/forwarding/time/cpu_timers.cc), and at home they
-// are not set then. A limit of CPU time is such a timer once its process has moved: each kernel's own counts from zero, and
-// its number is not ours to change.
+// Timers of CPU time count where their process runs. The node keeps them while it is away
+// (remote/forwarding/time/cpu_timers.cc), and at home they are not set then. The node gets the rest of RLIMIT_CPU as
+// timers too. At home, CpuLimits enforces that limit.
 #include <sys/syscall.h>
 #include <sys/time.h>
 
@@ -9,6 +9,7 @@
 
 #include "loader/image/cpu_timers.h"
 #include "loader/os/task_status.h"
+#include "supervisor/migration/to_home/cpu_limits.h"
 #include "supervisor/migration/to_home/incoming_migration.h"
 #include "supervisor/process/records/process_table.h"
 
@@ -89,11 +90,10 @@ void note_stopped_timers(DeputyThread& lead, Image& image) {
         };
         timer.left_ns = ns(was.it_value), timer.interval_ns = ns(was.it_interval);
     }
-    auto pid = lead.process->pid;
     rlimit limit{};
-    timespec used{};
-    if (prlimit(pid.value, RLIMIT_CPU, nullptr, &limit) == 0 && clock_gettime(id_of({pid, HomeTid()}), &used) == 0)
-        add_limit_timers(image.cpu_timers, limit, static_cast<uint64_t>(used.tv_sec) * kNsPerSecond + static_cast<uint64_t>(used.tv_nsec));
+    const auto used = time_against_limit(*lead.process);
+    if (used && prlimit(lead.process->pid.value, RLIMIT_CPU, nullptr, &limit) == 0)
+        add_limit_timers(image.cpu_timers, limit, static_cast<uint64_t>(used->count()));
 }
 
 // It stays at home after all. Its main thread sets them on its way out of the deputy's code.
@@ -107,20 +107,11 @@ void start_cpu_timers_again(DeputyThread& lead, Image& image) {
 // ---- the way home ----
 
 void IncomingMigration::plan_cpu_timers(Process& p) {
-    struct Made { sigevent how{}; int32_t id = -1; };
     auto& h = *p.homecoming;
     auto& lead = *table_.thread(h.lead);
     for (auto timer : std::exchange(h.image->cpu_timers, {})) {
-        if (timer.kind == Kind::limit)
-            h.work.push_back([&lead, timer] {
-                Made made;
-                made.how.sigev_notify = SIGEV_SIGNAL, made.how.sigev_signo = timer.number;
-                auto at = own_data(lead, &made, sizeof made);
-                return Ops{op(SYS_timer_create, {CLOCK_PROCESS_CPUTIME_ID, at, at + offsetof(Made, id)})};
-            });
-        h.work.push_back([&lead, &h, timer]() mutable {
-            if (timer.kind == Kind::limit)
-                std::memcpy(&timer.number, in_slot(lead, own_place(lead) + offsetof(Made, id), sizeof timer.number), sizeof timer.number);
+        if (timer.kind == Kind::limit) continue;
+        h.work.push_back([&lead, &h, timer] {
             h.timers_set.push_back(timer);
             auto setting = setting_of(timer);
             return Ops{set_op(timer, own_data(lead, &setting, sizeof setting), 0)};
@@ -130,10 +121,7 @@ void IncomingMigration::plan_cpu_timers(Process& p) {
 
 // It stays away after all.
 void stop_cpu_timers_again(DeputyThread& lead, const Homecoming& h) {
-    for (auto& timer : h.timers_set) {
-        if (timer.kind == Kind::limit) lead.told.waiting.push_back({op(SYS_timer_delete, {static_cast<uint64_t>(timer.number)})});
-        else lead.told.waiting.push_back(set_call(timer, {}));
-    }
+    for (auto& timer : h.timers_set) lead.told.waiting.push_back(set_call(timer, {}));
 }
 
 }  // namespace omx
