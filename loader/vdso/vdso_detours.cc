@@ -1,6 +1,7 @@
 #include "loader/vdso/vdso_detours.h"
 #include "loader/blobs.h"
 #include "loader/os/vdso_symbols.h"
+#include <algorithm>
 #include <array>
 
 namespace omx {
@@ -37,6 +38,14 @@ Bytes vdso_with_detours(View machines, uint64_t ours_below) {
         0x0f, 0x05, 0xc3};            // syscall; ret
     if (auto theirs = vdso_symbol(machines, "__vdso_getrandom")) put(copy, *theirs, kGetrandom);
     return copy;
+}
+
+std::optional<uint64_t> find_detour(View copy, uint64_t ours_below, std::string_view name) {
+    const auto theirs = vdso_symbol(copy, name), ours = vdso_symbol(our_vdso(), name);
+    if (!theirs || !ours) return std::nullopt;
+    Bytes led(copy.begin(), copy.end());
+    lead(led, *theirs, static_cast<int64_t>(*ours) - static_cast<int64_t>(ours_below));
+    return std::ranges::equal(led, copy) ? theirs : std::nullopt;
 }
 
 }  // namespace omx

@@ -4,10 +4,14 @@
 #pragma once
 #include "protocol/base/bytes.h"
 #include <cstdint>
+#include <optional>
+#include <string_view>
 
 namespace omx {
 
 // `machines`: the bytes of a kernel's vDSO. `ours_below`: how many bytes in front of it ours begins.
 Bytes vdso_with_detours(View machines, uint64_t ours_below);
+// The offset of a function's detour, if these bytes begin with such a copy.
+std::optional<uint64_t> find_detour(View copy, uint64_t ours_below, std::string_view name);
 
 }  // namespace omx

@@ -1,6 +1,6 @@
 # Every guest is one file. All but a few (which need somebody outside) are run in all ways by tests/run.
 needs_outsiders = ['asks_about_its_cpu', 'executes_when_it_is_traced', 'in_a_container', 'outsider', 'simulates',
-  'pins_to_each_cpu', 'tells_what_is_there', 'uses_served_files', 'writes_a_chain']
+  'pins_to_each_cpu', 'tells_what_is_there', 'unwinds_from_clocks', 'uses_served_files', 'writes_a_chain']
 guest_sources = run_command('sh', '-c', 'cd "$0" && ls -1 *.c', meson.current_source_dir(), check: true).stdout().split()
 # They do wrong things on purpose, of which the compiler would warn.
 wrong_on_purpose = ['-Wno-unused-result', '-Wno-stringop-truncation', '-Wno-format-truncation', '-Wno-stringop-overread',

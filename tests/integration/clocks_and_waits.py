@@ -169,9 +169,20 @@ def case_watched_cpu_time_leaves_nothing_behind(ctx):
     ctx.expect((status, err) == (0, b""), f"status {status}, stderr {err!r}")
 
 
+def case_a_handler_unwinds_from_a_clock_after_each_move(ctx):
+    """The program has begun with the kernel's vDSO, so its unwinder does not know omxsup's."""
+    process = start(ctx, "native", "unwinds_from_clocks")
+    for place in ctx.stage.node().address, "home":
+        ask(ctx, "migrate", process.pid, place)
+        os.write(process.stdin.fileno(), b"\n")
+        line = read_line(process.stdout.fileno(), ctx.stage.timeout_s)
+        ctx.expect(line == b"0 broken walks, 0 wrong answers\n", f"at {place}: {line!r}")
+    expect_lines(ctx, process, [])
+
+
 def case_queued_signals_keep_their_order_in_a_clock_at_home(ctx):
     command = ["sh", "-c", 'echo; read line; exec "$0"', ctx.guest("queued_signals_interrupt_clocks")]
-    process = ctx.start(ctx.stage.words("remote", command, STAYS_TRACED))
+    process = ctx.start(ctx.stage.words("remote", command))
     read_line(process.stdout.fileno(), ctx.stage.timeout_s)
     ask(ctx, "migrate", process.pid, "home")
     expect_lines(ctx, process, ["pipe(turns): 0", "the sender exited with 0", "60 signals, 0 out of order"], b"\n")

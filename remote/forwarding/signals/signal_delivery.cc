@@ -14,6 +14,7 @@
 #include <csignal>
 
 #include "loader/os/task_status.h"
+#include "loader/vdso/clock_calls.h"
 #include "loader/vdso/rest_call.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
@@ -279,6 +280,7 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     // A step into a handler ends before its first instruction. Without one it might end behind a call and other stops, and kill.
     if (!p.handlers.contains(signal) && !(TaskStatus(t.tid).mask("SigCgt") & bit(signal))) return injector_.resume(t, {PTRACE_CONT, signal});
     t.made_again = {};  // The next call at that site may be on another file, which never gives EINTR.
+    if (leave_clock_call(regs, p.vdsos.ours.start, p.memory)) tracee::set_registers(t.tid, regs);
     hide_stub_from_handler(t, regs);
     t.entering_handler = signal;
     injector_.resume(t, {PTRACE_SINGLESTEP, signal});

@@ -11,6 +11,7 @@
 
 #include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
+#include "loader/vdso/clock_calls.h"
 #include "loader/vdso/rest_call.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
@@ -186,6 +187,14 @@ bool SignalRouter::reads_clock_first(Thread& t, int signal) {
     return true;
 }
 
+static void leave_clock_call_at_home(const DeputyThread& t) {
+    const auto& vdsos = t.process->vdsos;
+    user_regs_struct regs{};
+    if (!t.call.is_at_home() || !vdsos || !vdsos->ours.start || !tracee::registers(t.tid, regs)) return;
+    TraceeMemory memory(t.tid);
+    if (leave_clock_call(regs, vdsos->ours.start, memory)) tracee::set_registers(t.tid, regs);
+}
+
 // A shell gets most of its SIGCHLDs behind one of these calls. They have ended, so nothing depends on the signal's
 // action, which is slow to read.
 static bool interrupts_nothing(const DeputyThread& t) {
@@ -224,6 +233,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         else end_what_begins_again(t, info);
         if (meaning == Disposition::handled) t.interrupted_at = {};
         if (meaning == Disposition::handled) end_rest_call_at_home(t);
+        if (meaning == Disposition::handled) leave_clock_call_at_home(t);
         return go_on_at_home(p, tid, signal);
     }
     if (on_the_way && p.homecoming && p.homecoming->dies.value) {                 // of another one
