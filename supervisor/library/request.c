@@ -80,7 +80,7 @@ static char* ask_at(const char* name, size_t length, long supervisor, const stru
 struct socket_name {
     const char* text;
     size_t length;
-    long supervisor, resident;
+    long supervisor;
 };
 
 // Steps to the next of omxsup's names in the text of /proc/net/unix (supervisor/links/control/control_socket.h).
@@ -90,26 +90,20 @@ static int next_name(struct socket_name* name) {
     if (!end) return 0;
     name->text = end + 2;
     name->length = strcspn(name->text, "\n");
-    name->supervisor = strtol(end + strlen(kPrefix), &end, 10);
-    name->resident = *end == '/' ? strtol(end + 1, nullptr, 10) : 0;
+    name->supervisor = strtol(end + strlen(kPrefix), nullptr, 10);
     return 1;
 }
 
 static char* ask_supervisor(const char* sockets, long supervisor, const struct frame* frame) {
     char* answer = nullptr;
     for (struct socket_name name = {.text = sockets}; !answer && next_name(&name);)
-        if (name.supervisor == supervisor && !name.resident) answer = ask_at(name.text, name.length, supervisor, frame);
+        if (name.supervisor == supervisor) answer = ask_at(name.text, name.length, supervisor, frame);
     return answer;
 }
 
-// That is the tracer, or the supervisor that claims this process or an ancestor as an untraced member of its job.
 static char* ask_own_supervisor(const char* sockets, const struct frame* frame) {
     long tracer = getsid(kAsksForSupervisor);
-    char* answer = ask_supervisor(sockets, tracer > 0 ? tracer : status_field(getpid(), "\nTracerPid:"), frame);
-    for (long pid = getpid(); !answer && pid > 0; pid = status_field(pid, "\nPPid:"))
-        for (struct socket_name name = {.text = sockets}; !answer && next_name(&name);)
-            if (name.resident == pid) answer = ask_supervisor(sockets, name.supervisor, frame);
-    return answer;
+    return ask_supervisor(sockets, tracer > 0 ? tracer : status_field(getpid(), "\nTracerPid:"), frame);
 }
 
 // Between two supervisors a process has none for some milliseconds, and nothing tells it when that is over.

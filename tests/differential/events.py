@@ -12,7 +12,7 @@ import time
 from harness import processes
 
 from .frozen_mount import FrozenMount
-from .jobs import FIRST, NODES, OUTSIDER
+from .jobs import FIRST, OUTSIDER
 from .obstacles import names_an_obstacle, true_obstacle
 from .waiting import PATIENCE_S, AllowedLoss, Fault, await_true
 
@@ -212,15 +212,11 @@ def freeze(play, place, whose, passing):
     thaw(play)
     if "fuse" in play.testbed.skipped_places:
         return
-    # Without --stats, a process that is moved home leaves the job.
-    if not processes.tracer_of(play.actors[FIRST].pid):
-        move(play, NODES[0], FIRST)
     mount = play.frozen_mount = FrozenMount(play.control, play.testbed.tools, play.testbed.stage.user)
     mount.start(play.actors[FIRST], play.actors[OUTSIDER])
-    if place != "home" or play.settings["stats"] == "yes":
-        status, said = play.testbed.omxsup("migrate", mount.waiter.pid, place)
-        if status != 0:
-            raise Fault("move", f"the waiter does not move to {place}: {said}")
+    status, said = play.testbed.omxsup("migrate", mount.waiter.pid, place)
+    if status != 0:
+        raise Fault("move", f"the waiter does not move to {place}: {said}")
     mount.freeze(whose, int(passing))
     play.reached["event: frozen file server"] += 1
 

@@ -101,8 +101,7 @@ class Generator:
             self.steps += big_input(self.reading, self.processes, self.recover != "off")
         if self.pooling:
             self.add_pool(self.pooling)
-        # Without statistics, a process that is moved home is no longer traced.
-        if self.tripping and settings["stats"] == "yes":
+        if self.tripping:
             self.add_tripwires(self.tripping)
         if self.starting:
             self.add_short_task(self.starting)

@@ -20,7 +20,7 @@ from .random_balancer import RandomBalancer
 
 MODES = {"native": None, "home": ["--home"], "balanced": [], "remote": ["--on"], "local": ["--local-node"],
          "epoll": ["--on", "--link=epoll"], "lanes": ["--on"], "lazy": ["--on"], "recalled": ["--on"],
-         "moved": ["--on"], "settling": ["--on"], "onward": ["--on"], "travelling": ["--on"], "disturbed": ["--on"],
+         "moved": ["--on"], "onward": ["--on"], "travelling": ["--on"], "disturbed": ["--on"],
          "moved-and-disturbed": ["--on"], "hurried": ["--on"], "no-room": ["--on", "--no-room"], "spread": ["--on", "--spread"], "spread-and-travelling": ["--on", "--spread"],
          "broken": ["--on", "--grace=20"],
          "moved-and-broken": ["--on", "--grace=20"], "onward-and-broken": ["--on", "--grace=20"],
@@ -35,11 +35,10 @@ MODES = {"native": None, "home": ["--home"], "balanced": [], "remote": ["--on"],
 NODE_OPTIONS = {"epoll": ("--link=epoll",), "lazy": ("--lazy-above=0",),
                 **dict.fromkeys(("lanes", "broken", "moved-and-broken", "onward-and-broken", "far", "moved-and-far"),
                                 ("--lanes=always",))}
-# Who is brought home is let go of, unless --stats wants to see it to its end. `settling` is `moved` without that.
-MOVED_AND_TRACED = ("recalled", "no-room", "moved", "moved-and-broken", "moved-and-disturbed", "moved-and-far", "moved-and-unlike", "hurried",
-                    "without-precopy", "without-rooms", "without-write-tracking", "without-quiet-clones",
-                    "moved-and-without-killable-recv")
-MOVED_AT_RANDOM = (*MOVED_AND_TRACED, "settling", "onward", "onward-and-broken", "travelling", "spread-and-travelling")
+MOVED_HOME = ("recalled", "no-room", "moved", "moved-and-broken", "moved-and-disturbed", "moved-and-far", "moved-and-unlike", "hurried",
+              "without-precopy", "without-rooms", "without-write-tracking", "without-quiet-clones",
+              "moved-and-without-killable-recv")
+MOVED_AT_RANDOM = (*MOVED_HOME, "onward", "onward-and-broken", "travelling", "spread-and-travelling")
 # `checkpointed`: every effect waits for a checkpoint. `killed`: likewise, while its guests are killed at random moments.
 # `worker-killed`: the worker is, with all of them.
 KILLING = ("killed", "worker-killed")
@@ -184,8 +183,6 @@ class Stage:
             if "--spread" in options:
                 addresses.append(self.node(under=("env",)).address)
             options[options.index("--on")] = "--on=" + ",".join(addresses)
-        if mode in MOVED_AND_TRACED or self.is_held:
-            options.append("--stats=/dev/null")
         return [self.omxsup, "run", *options, *more_options, "--", *command]
 
     def fresh_work(self):
@@ -218,7 +215,7 @@ class Stage:
                     other.start()
                 if self.is_held:
                     pass
-                elif mode in (*MOVED_AND_TRACED, "settling"):
+                elif mode in MOVED_HOME:
                     self._move(process, and_back=mode not in ("recalled", "no-room"), hurried=mode == "hurried")
                 elif mode.startswith("onward"):
                     nodes = {"testnode": self.network or self.node(), "other": self.node(name="other")}

@@ -6,8 +6,8 @@ import shutil
 import signal
 import time
 
-from clocks_and_waits import STAYS_TRACED, compute
-from context import read_line, tracer_of
+from clocks_and_waits import compute
+from context import read_line
 from harness import isolation, processes
 from harness.cluster import Cluster, await_value
 
@@ -212,7 +212,6 @@ def case_attach_pin_and_balance(ctx):
         ctx.expect(read_line(attach.stdout.fileno(), ctx.stage.timeout_s) == b"%d is balanced\n" % first, "no word")
         hosts.await_away([first], 1)
         cluster.omxsup("migrate", first, "home")
-        await_value(lambda: tracer_of(first), (0).__eq__, "the pinned process to be untraced")
         ctx.expect(not cluster.json("why", first)["balanced"], "it is not pinned")
         cluster.omxsup("migrate", first, "balance")
         hosts.await_away([first], 1)
@@ -231,7 +230,7 @@ def case_attach_pin_and_balance(ctx):
 def case_cpu_time_survives_the_execs_of_a_balanced_process(ctx):
     with two_hosts(ctx) as hosts:
         cluster = hosts.cluster
-        job = cluster.start(ctx.stage.omxsup, "run", *STAYS_TRACED, ctx.guest("cpu_time_never_decreases"), "in steps")
+        job = cluster.start(ctx.stage.omxsup, "run", ctx.guest("cpu_time_never_decreases"), "in steps")
         ctx.expect(read_line(job.stdout.fileno(), ctx.stage.timeout_s) == b"computed\n", "it did not start")
         for _ in range(2):
             for place in "there", "home":

@@ -15,12 +15,10 @@ TIMED_OUT = ["sigtimedwait: EAGAIN", "futex: ETIMEDOUT", "semtimedop: EAGAIN", "
              "poll: 0", "ppoll: 0", "select: 0", "recv: EAGAIN", "send: EAGAIN", "accept: EAGAIN"]
 # The numbers of write, recvfrom, semtimedop and accept4.
 BLOCKED_IN = {"1", "45", "220", "288"}
-# A job that writes statistics keeps tracing its processes at home.
-STAYS_TRACED = ["--stats=/dev/null"]
 
 
-def start(ctx, mode, guest, *arguments, options=()):
-    process = ctx.start(ctx.stage.words(mode, [ctx.guest(guest), *map(str, arguments)], options))
+def start(ctx, mode, guest, *arguments):
+    process = ctx.start(ctx.stage.words(mode, [ctx.guest(guest), *map(str, arguments)]))
     ctx.expect(read_line(process.stdout.fileno(), ctx.stage.timeout_s), f"{guest} did not start")
     return process
 
@@ -109,7 +107,7 @@ def expect_no_decrease(ctx, process):
 
 def case_cpu_time_never_decreases_over_many_moves(ctx):
     first, other = ctx.stage.node().address, ctx.stage.node(name="other").address
-    process = start(ctx, "remote", "cpu_time_never_decreases", "by input", options=STAYS_TRACED)
+    process = start(ctx, "remote", "cpu_time_never_decreases", "by input")
     for place in "home", first, "home", first, other, "home":
         ask(ctx, "migrate", process.pid, place)
         compute(ctx, process)
@@ -117,7 +115,7 @@ def case_cpu_time_never_decreases_over_many_moves(ctx):
 
 
 def case_cpu_time_survives_an_exec_after_coming_home(ctx):
-    process = start(ctx, "remote", "cpu_time_never_decreases", "in steps", options=STAYS_TRACED)
+    process = start(ctx, "remote", "cpu_time_never_decreases", "in steps")
     ask(ctx, "migrate", process.pid, "home")
     compute(ctx, process, "xx")
     ctx.expect(place_of(ctx, process.pid) == "home", "its new program has left")
@@ -159,7 +157,7 @@ def case_cpu_time_survives_a_change_of_supervisor(ctx):
 
 
 def case_watched_cpu_time_leaves_nothing_behind(ctx):
-    process = start(ctx, "remote", "cpu_time_never_decreases", "by input", options=STAYS_TRACED)
+    process = start(ctx, "remote", "cpu_time_never_decreases", "by input")
     ask(ctx, "migrate", process.pid, "home")
     compute(ctx, process)
     ask(ctx, "detach", process.pid)

@@ -1,5 +1,6 @@
 """Neither a policy file nor another user can mislead, stall or end a supervisor or the commands that ask it."""
 import contextlib
+import ctypes
 import json
 import os
 import shutil
@@ -16,6 +17,7 @@ from interface import Script
 
 OTHER_UID = 64002
 DONE, OTHER_NODE = 1, 3
+PR_SET_PDEATHSIG, PR_SET_NAME, PTRACE_TRACEME = 1, 15, 0
 BROKEN_POLICIES = [b'movers = ["render",}', b"[", b"movers = " + b"[" * 30000, b"a." * 30000 + b"a = 1",
                    "movers = [é]".encode(), 'movers = ["0"]'.encode("utf-16"), b"#" * (1 << 20)]
 
@@ -99,20 +101,37 @@ def placed(pid, program):
     return frame(PLACED, struct.pack("<i", pid) + texts + struct.pack("<QQQIQQ?", 0, 0, 0, 0, 0, 0, False))
 
 
+def pose_as_tracer():
+    """Takes a supervisor's name, and returns the pid of a traced child that ends with this process."""
+    libc = ctypes.CDLL(None)
+    libc.prctl(PR_SET_NAME, b"omxsup")
+    child = os.fork()
+    if child == 0:
+        libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+        libc.ptrace(PTRACE_TRACEME, 0, 0, 0)
+        os.kill(os.getpid(), signal.SIGSTOP)
+        os._exit(1)
+    os.waitpid(child, os.WUNTRACED)
+    return child
+
+
 @contextlib.contextmanager
-def impostor(resident, answer):
-    """Another user's process that claims `resident`, or itself, and sends the frames `answer(its pid, wish)`."""
+def impostor(victim, answer):
+    """Another user's process that sends the frames `answer(its pid, wish)`.
+
+    It holds the handover lock of `victim`, and gives its own pid. Without a victim, it gives that of a traced child.
+    """
     ours, its = socket.socketpair()
     pid = os.fork()
     if pid == 0:
         try:
             os.setresuid(OTHER_UID, OTHER_UID, OTHER_UID)
-            lock = socket.create_server(f"\0omxsup-handover/{resident or 0}", family=socket.AF_UNIX)
-            with lock, socket.socket(socket.AF_UNIX) as sign, socket.socket(socket.AF_UNIX) as door:
-                sign.bind(f"\0omxsup/{os.getpid()}/{resident or os.getpid()}")
+            shown = os.getpid() if victim else pose_as_tracer()
+            lock = socket.create_server(f"\0omxsup-handover/{victim or 0}", family=socket.AF_UNIX)
+            with lock, socket.socket(socket.AF_UNIX) as door:
                 door.bind(f"\0omxsup/{os.getpid()}")
                 door.listen()
-                its.send(b"+")
+                its.send(b"%d" % shown)
                 while True:
                     with door.accept()[0] as client, contextlib.suppress(ConnectionError):
                         if request := client.recv(4096):
@@ -122,8 +141,8 @@ def impostor(resident, answer):
     its.close()
     try:
         with ours:
-            ours.recv(1)
-        yield pid
+            shown = int(ours.recv(16))
+        yield shown
     finally:
         os.kill(pid, signal.SIGKILL)
         os.waitpid(pid, 0)
@@ -159,16 +178,14 @@ def case_job_is_reachable_when_its_socket_names_are_taken(ctx):
             for pid in pids:
                 taken.enter_context(listener_of_other_user(f"omxsup/{pid}"))
             job = script.job("--local-node")
-            if (supervisor := supervisor_of(job.pid)) in pids:
+            if supervisor_of(job.pid) in pids:
                 break
             script.ends(job, 7, given=b"\n")
             taken.close()
         else:
             ctx.skip("the supervisor's pid can't be foreseen")
-        taken.enter_context(listener_of_other_user(f"omxsup/{supervisor}/{job.pid}"))
         script.is_at(job.pid, "local")
         script.call("migrate", job.pid, "home", out="is home")
-        script.is_untraced(job.pid)
         script.call("migrate", job.pid, "local", out="is on local")
     script.ends(job, 7, given=b"\n")
 
@@ -192,9 +209,9 @@ def expect_wait(ctx, command, words):
 
 def case_commands_name_a_stopped_supervisor(ctx):
     script = Script(ctx)
-    away, resident, healthy = jobs = [script.job("--local-node") for _ in range(3)]
-    supervisors = [supervisor_of(job.pid) for job in (away, resident)]
-    script.call("migrate", resident.pid, "home")
+    away, at_home, healthy = jobs = [script.job("--local-node") for _ in range(3)]
+    supervisors = [supervisor_of(job.pid) for job in (away, at_home)]
+    script.call("migrate", at_home.pid, "home")
     with stopped(ctx, supervisors):
         detach, why, table = script.start("detach", away.pid), script.start("why", away.pid), script.start("ps")
         states = {row["pid"]: row["state"] for row in json.loads(script.call("ps", "--json")[0])}
@@ -204,7 +221,7 @@ def case_commands_name_a_stopped_supervisor(ctx):
         script.ends(why, 125, err=remedy)
         expect_wait(ctx, detach, remedy)
     script.ends(detach, 0, out="is let go")
-    for job in away, resident, healthy:
+    for job in away, at_home, healthy:
         script.ends(job, 7, given=b"\n")
 
 

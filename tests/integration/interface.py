@@ -378,7 +378,7 @@ def case_interface_of_ps_migrate_and_detach(ctx):
     script.has(script.row_of(pid), PS_ROW)
     script.call("migrate", pid, "home", out=rf"\A{pid} is home: stood still [\d.]+ ms, [\d.]+ MiB travelled$")
     script.is_at(pid, "home")
-    script.is_untraced(pid)
+    ctx.expect(tracer_of(pid), "migrate has detached it")
     for target, name in ("alpha", "alpha"), (beta, "beta"):
         script.call("migrate", pid, target, out=rf"\A{pid} is on {target}")
         script.is_at(pid, name)

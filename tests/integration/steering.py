@@ -35,7 +35,7 @@ def case_a_lock_is_inherited_and_follows_its_process(ctx):
     ctx.expect(not child_is_locked(), "it is still locked")
     script.call("migrate", shell.pid, "home")
     script.call("lock", shell.pid, out="is locked")
-    ctx.expect(child_is_locked(), "an untraced process takes no lock")
+    ctx.expect(child_is_locked(), "a process at home takes no lock")
     script.ends(shell, 0, given=b"")
     script.fails("lock", 1, naming="in no job")
 

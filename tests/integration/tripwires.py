@@ -3,7 +3,6 @@ import os
 import signal
 
 from attaching import ask, place_of
-from clocks_and_waits import STAYS_TRACED
 from context import guests_of, read_line, state_of, tracer_of, wait_until
 from harness.processes import sleeps_of
 from interface import Script
@@ -24,7 +23,7 @@ def take(ctx, job, steps):
 
 
 def brought_home(ctx, *command):
-    job = Script(ctx).start("run", *STAYS_TRACED, "--grace=1", "--on", ctx.stage.node().address, *command)
+    job = Script(ctx).start("run", "--grace=1", "--on", ctx.stage.node().address, *command)
     answer(ctx, job, "")
     ask(ctx, "migrate", job.pid, "home")
     return job

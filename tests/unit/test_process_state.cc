@@ -64,7 +64,7 @@ std::vector<LifeEvent> life_events() {
         {"exit", ever, &Life::begin_exit},
         {"want home", ever, [](Life& s) { s.want_home(Cause::asked); }},
         {"want onward", during(away), [](Life& s) { s.set_goal(Goal::other_node); }},
-        {"want detach", ever, [](Life& s) { s.set_detach(Life::Detach::for_good); }},
+        {"want detach", ever, [](Life& s) { s.want_detach(); }},
     };
 }
 

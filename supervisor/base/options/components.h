@@ -56,7 +56,6 @@ class ProgramStart;
 class Protections;
 class Recovery;
 class RelaySource;
-class Residents;
 class SchedulingSync;
 class SharedFiles;
 class SignalRouter;

@@ -29,8 +29,6 @@ struct Steering {
     // Programs have phases, so it is tried again after a while.
     void keep_with_sharers() { with_sharers_until = monotonic_seconds() + 300; }
     [[nodiscard]] bool stays_with_sharers() const { return monotonic_seconds() < with_sharers_until; }
-    // The supervisor would forget these if it stopped tracing the process.
-    [[nodiscard]] bool must_be_kept() const { return locked || confinement; }
     [[nodiscard]] Steering for_child() const {
         auto child = *this;
         child.expected_bytes = 0;

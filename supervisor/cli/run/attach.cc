@@ -32,7 +32,7 @@ namespace {
 Result<HeldProcess> take_over(HomePid pid) {
     auto lock = lock_handover(pid);
     if (!lock) return fail(fmt::format("process {}: {}", pid.value, lock.error().what));
-    auto job = job_of(pid);
+    auto job = supervisor_of(pid);
     HeldProcess held{.pid = pid, .runs = true, .steering = steering_of(pid), .handover_lock = std::move(*lock),
                      .was_in_job = job.has_value()};
     auto let_go = OMX_VALUE(job && job != getpid() ? ask_to_move(pid, Wish::detach, std::to_string(getpid()), false, &held.remote_cpu)

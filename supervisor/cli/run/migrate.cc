@@ -38,7 +38,7 @@ Result<MovedFrame> move_to_other_node(HomePid pid, const std::string& to, RunOpt
     job.where = RunOptions::Where::on;
     auto node = OMX_VALUE(open_tunnel(to, job.patience_s));
     job.node = node;
-    auto supervisor = job_of(pid);
+    auto supervisor = supervisor_of(pid);
     if (auto users = supervisor ? users_of(HomePid(*supervisor)) : std::nullopt; users && users->effective == geteuid()) {
         NodeSpec spec{node, true, false, job.allows_richer_cpus, trusts_other_users()};
         auto moved = ask_to_move(pid, Wish::away, std::string(kNodeRequest) + to_hex(spec));
@@ -78,7 +78,7 @@ Result<std::string> address_of(const std::string& place) {
 Result<MovedFrame> hand_to_balancer(HomePid pid, RunOptions job) {
     auto nodes = OMX_VALUE(nodes_of_cluster());
     job.balancing.daemon = daemon_socket_name();
-    if (!job_of(pid)) return take_on(pid, job);
+    if (!supervisor_of(pid)) return take_on(pid, job);
     auto done = ask_to_move(pid, Wish::balance, job.balancing.daemon);
     bool is_in_cluster = !done || done->text.empty() || std::ranges::count(nodes, done->text, &NodeRow::address);
     return is_in_cluster ? done : ask_to_move(pid, Wish::home, {}, true);
@@ -102,7 +102,7 @@ Result<MovedFrame> move_on_request(const MoveOptions& o, const RunOptions& job) 
 
 Result<MovedFrame> move_process(HomePid pid, const std::string& to, const RunOptions& job) {
     if (to == "home") return ask_to_move(pid, Wish::home);
-    if (!job_of(pid)) {
+    if (!supervisor_of(pid)) {
         auto node = address_of(to);
         return node ? move_to_other_node(pid, *node, job) : std::unexpected(node.error());
     }

@@ -27,7 +27,7 @@ PsRow row_for(const PlacedFrame& placed, const JobListing& job) {
     return row;
 }
 
-// The kernel still knows which processes a silent supervisor traces, and which untraced ones it claims.
+// The kernel still knows which processes a silent supervisor traces.
 void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
     std::map<pid_t, uid_t> silent;
     for (const auto& job : jobs) {
@@ -45,19 +45,10 @@ void add_unanswered(const std::vector<JobListing>& jobs, PsRows& rows) {
         rows.try_emplace(pid, std::move(row));
     };
     for (auto pid : all_processes()) add(pid, supervisor_of(pid).value_or(0));
-    // Anybody can bind a name that holds another's pid, so a claim counts only if that process is a supervisor.
-    for (const auto& name : control_names())
-        if (name.resident.value && TaskStatus(HomePid(name.supervisor)).name() == "omxsup")
-            add(name.resident, name.supervisor);
 }
 
 std::vector<HomePid> supervised_processes() {
     auto found = processes_in_handover();
-    auto add_residents = [&] {
-        for (const auto& name : control_names())
-            if (name.resident.value) found.push_back(name.resident);
-    };
-    add_residents();
     std::map<HomePid, pid_t> tracers;
     for (auto pid : all_processes())
         if (auto tracer = TaskStatus(pid).number("TracerPid").value_or(0)) tracers[pid] = static_cast<pid_t>(tracer);
@@ -66,7 +57,6 @@ std::vector<HomePid> supervised_processes() {
     for (auto [pid, tracer] : tracers)
         if (std::ranges::count(supervisors, tracer) || TaskStatus(HomePid(tracer)).has_ended()) found.push_back(pid);
     std::ranges::copy(processes_in_handover(), std::back_inserter(found));
-    add_residents();
     return found;
 }
 

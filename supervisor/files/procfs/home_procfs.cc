@@ -129,11 +129,6 @@ void HomeProcfs::go_on_in_texts(Process& p) {
     follow_reader(*table_.thread(p.homecoming->lead));
 }
 
-bool HomeProcfs::is_in_a_text(const Thread& t) const {
-    auto is_open = [&](auto& read) { return read.reader == t.process->pid && !read.is_finished && place_in(read, t.tid).second; };
-    return t.process->watch.calls_for_texts || std::ranges::any_of(proc_texts_.all(), is_open);
-}
-
 void HomeProcfs::follow_reader(Thread& t) {
     auto& calls = t.process->watch.calls_for_texts;
     if (!calls) return;

@@ -41,7 +41,6 @@ public:
     ProcTexts& texts() { return proc_texts_; }
     // At the entry of each watched call. The watch ends when no text that it has begun on a node is being read.
     void follow_reader(Thread&);
-    [[nodiscard]] bool is_in_a_text(const Thread&) const;
     // Ends that watch, as a detach must. Returns the files whose unread rest has changed by that.
     std::vector<std::string> leave_texts_to_kernel(Thread&);
 

@@ -8,7 +8,6 @@
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/job/placement/tasks.h"
 #include "supervisor/lifecycle/detach/detacher.h"
-#include "supervisor/lifecycle/detach/residents.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/process/records/migration_registry.h"
 #include "supervisor/process/records/process_table.h"
@@ -40,8 +39,7 @@ bool traces_any_process() {
 bool GroupRole::has_work() const {
     if (group_.has_unconfirmed()) return true;
     if (detacher_.may_end()) return false;
-    return !table_.processes().empty() || !residents_.empty() || !lent_.empty() ||
-           session_.silence().awaits_receipt() || traces_any_process();
+    return !table_.processes().empty() || !lent_.empty() || session_.silence().awaits_receipt() || traces_any_process();
 }
 
 bool GroupRole::goes_on() {
@@ -63,7 +61,7 @@ bool GroupRole::goes_on() {
 bool GroupRole::serves_balancer() const {
     if (group_.is_listed() || setup_.daemon.empty()) return false;
     auto is_balanced = [](const auto& each) { return each.second->balanced; };
-    return !setup_.is_bound_to_node || (residents_.empty() && std::ranges::all_of(table_.processes(), is_balanced));
+    return !setup_.is_bound_to_node || std::ranges::all_of(table_.processes(), is_balanced);
 }
 
 void GroupRole::close_idle_link() {

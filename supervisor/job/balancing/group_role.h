@@ -16,7 +16,6 @@ struct GroupRoleDeps {
     Link& link_;
     SupervisorGroup& group_;
     const Tasks& tasks_;
-    Residents& residents_;
     ProcessTable& table_;
     NodeSession& session_;
     Detacher& detacher_;

@@ -107,14 +107,11 @@ void JobBalancing::on_node_ending(bool only_expels) {
 
 void JobBalancing::unpin(uint64_t client, const AskFrame& ask) {
     if (!control_.is_owner(client)) return control_.refuse(client, "only its owner can hand it to the balancer");
-    if (auto held = detacher_.take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
     auto* asked = table_.process(ask.pid);
     if (!asked || detacher_.is_asked_to_end()) return control_.refuse(client, "it is about to end");
     if (asked->state.is_to_detach()) return control_.refuse(client, "it is being let go; try again");
-    for (auto pid : asked->state.is_remote() ? std::vector{ask.pid} : outgoing_.who_leaves_with(ask.pid)) {
+    for (auto pid : asked->state.is_remote() ? std::vector{ask.pid} : outgoing_.who_leaves_with(ask.pid))
         table_.process(pid)->balanced = true;
-        detacher_.cancel_settling(pid);
-    }
     start_balancing(ask.place);
     control_.send(
         client, FrameType::moved,

@@ -93,14 +93,9 @@ void MoveOrders::begin(Running& order, Process& p) {
     order.purpose = {.kind = order.command ? Purpose::Kind::await_request : Purpose::Kind::leave,
                      .proposal = order.proposal,
                      .was_away = p.state.is_remote(),
-                     .was_wanted_home = p.state.is_wanted_home(),
-                     .was_untraced = detacher_.is_to_settle(p.pid)};
+                     .was_wanted_home = p.state.is_wanted_home()};
     if (address.empty()) return ask(order, Step::moving, Wish::home);
-    if (order.command) {
-        for (auto pid : p.state.is_remote() ? std::vector{p.pid} : outgoing_.who_leaves_with(p.pid))
-            detacher_.cancel_settling(pid);
-        return find(order);
-    }
+    if (order.command) return find(order);
     if (session_.leads_to(address)) return ask(order, Step::moving, Wish::away);
     if (!p.state.is_remote()) return find(order);
     ask(order, Step::relaying, Wish::next_node, std::string(kNodeRequest) + to_hex(order.node));
@@ -185,7 +180,6 @@ void MoveOrders::leave_at_once(Process& p, bool is_new_fork) {
 void MoveOrders::restore(Process& p, const Purpose& before) {
     if (p.state.is_remote() || p.departure) return;
     p.state.set_goal(before.was_wanted_home ? Goal::home : Goal::none);
-    if (before.was_untraced) detacher_.settle_when_home(p);
     if (before.was_away && !p.balanced) outgoing_.send_away(p);
 }
 
@@ -202,7 +196,7 @@ void MoveOrders::on_arrived(const Handover& handover, SupervisorId from, bool is
         for (const auto& process : handover.processes) awaited.pids.push_back(process.pid);
         awaited.until = is_misdirected ? 0 : monotonic_seconds() + kCommandPatienceS;
     } else if (p && purpose.kind == Purpose::Kind::keep) {
-        if (purpose.was_away || purpose.was_wanted_home || purpose.was_untraced) restore(*p, purpose);
+        if (purpose.was_away || purpose.was_wanted_home) restore(*p, purpose);
     } else if (p && purpose.kind == Purpose::Kind::leave && !is_misdirected) {
         if (!purpose.proposal) return leave_at_once(*p, purpose.is_new_fork);
         auto& order = orders_[pid] = {};

@@ -24,7 +24,6 @@
 #include "supervisor/files/procfs/home_procfs.h"
 #include "supervisor/links/group/supervisor_group.h"
 #include "supervisor/lifecycle/detach/detacher.h"
-#include "supervisor/lifecycle/detach/residents.h"
 #include "supervisor/migration/to_home/incoming_migration.h"
 #include "supervisor/migration/to_node/outgoing_migration.h"
 #include "supervisor/process/tracing/deputy_injector.h"
@@ -80,29 +79,27 @@ void ControlServer::on_ask(uint64_t client, const AskFrame& ask) {
     if (ask.wish == Wish::list) return tell_all(client, ask.place == checkpoint::kAsksForStatus);
     if (ask.wish == Wish::call_off) return call_off(client, ask.pid);
     auto p = table_.process(ask.pid);
-    if (!p && !residents_.find(ask.pid)) return control_.refuse(client, kNotInThisJob);
+    if (!p) return control_.refuse(client, kNotInThisJob);
     if (table_.keeps_all_at_home() && ask.wish != Wish::whose && ask.wish != Wish::steer) return control_.refuse(client, kIsBeingSaved);
     // Its next supervisor would not hear of a change.
-    if (p && !p->state.is_remote() && ask.wish != Wish::whose && (requests_.next_tracer_of(ask.pid) || p->state.is_handing_over()))
+    if (!p->state.is_remote() && ask.wish != Wish::whose && (requests_.next_tracer_of(ask.pid) || p->state.is_handing_over()))
         return control_.refuse(client, kChangesSupervisor);
     if (ask.wish == Wish::detach && !control_.is_owner(client))
         return control_.refuse(client, "only its owner can let go of it");
-    if (ask.wish == Wish::steer) return on_steer(client, ask);
+    if (ask.wish == Wish::steer) return on_steer(client, ask, *p);
     if (ask.wish == Wish::balance) return balancing_.unpin(client, ask);
-    if (ask.by_balancer && !(p && p->balanced)) return control_.refuse(client, "it has been pinned");
+    if (ask.by_balancer && !p->balanced) return control_.refuse(client, "it has been pinned");
     if (ask.by_balancer && ask.place != kByOwnerOfHome && balancing_.is_locked(*p)) return control_.refuse(client, "it is locked");
     if (ask.wish == Wish::away || ask.wish == Wish::next_node) policy_.reread();
-    if (ask.wish == Wish::whose || (!p && ask.wish != Wish::away)) return answer_at_once(client, ask);
-    if (p && p->state.is_exiting()) return control_.refuse(client, "it is about to end");
-    if (ask.wish == Wish::away && !ask.by_balancer && p && is_in_other_move(*p)) return postpone(client, ask);
+    if (ask.wish == Wish::whose) return tell_whose(client, ask, *p);
+    if (p->state.is_exiting()) return control_.refuse(client, "it is about to end");
+    if (ask.wish == Wish::away && !ask.by_balancer && is_in_other_move(*p)) return postpone(client, ask);
     if (ask.wish == Wish::home && (!ask.by_balancer || ask.place == kByOwnerOfHome)) call_off_waiting_moves(ask.pid);
     Asker asker{.client = client, .pid = ask.pid, .wish = ask.wish, .place = ask.place,
-                .takes_over = ask.wish == Wish::detach && !ask.place.empty(), .has_pinned = p && p->balanced && !ask.by_balancer};
+                .takes_over = ask.wish == Wish::detach && !ask.place.empty(), .has_pinned = p->balanced && !ask.by_balancer};
     if (ask.wish == Wish::away) {
         if (!leads_to_own_node(client, ask)) return;
         orders_.on_requested(ask.pid);
-        if (auto held = detacher_.take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
-        if (p = table_.process(ask.pid); !p) return control_.refuse(client, "it has ended");
         if (auto fits = check_limits(ask.pid, setup_.node_limits); !fits && !p->state.is_remote())
             return control_.refuse(client, fits.error().what);
         asker.waits = may_leave_later(*p);
@@ -166,8 +163,7 @@ bool ControlServer::leads_to_own_node(uint64_t client, const AskFrame& ask) {
     if (!control_.is_owner(client)) {
         control_.refuse(client, fmt::format("the node of its job is {}; only its owner can take it to another", setup_.node_name));
     } else if (node && group_.leader()) {
-        auto held = detacher_.take_back_residents(ask.pid);
-        held ? orders_.start({.pid = ask.pid, .node = *node, .command = client}) : control_.refuse(client, held.error().what);
+        orders_.start({.pid = ask.pid, .node = *node, .command = client});
     } else {
         auto is_named = [&](const SupervisorRow& row) { return row.state == SupervisorRow::State::open && row.name.get() == ask.place; };
         auto named = std::ranges::find_if(group_.rows(), is_named);
@@ -178,12 +174,11 @@ bool ControlServer::leads_to_own_node(uint64_t client, const AskFrame& ask) {
 }
 
 void ControlServer::bring_home(Process& p, Wish wish, bool by_balancer, std::string_view place) {
-    if (wish == Wish::detach) p.state.set_detach(ProcessState::Detach::for_good);
+    if (wish == Wish::detach) p.state.want_detach();
     p.state.call_off_return(false);
     if (!by_balancer && !p.state.is_remote() && balancing_.has_balancer()) p.why = Cause::asked;
     p.state.want_home(by_balancer && place.empty() ? Reason("the balancer moved it") : Cause::asked);
     if (p.departure) outgoing_.stay(p, Cause::asked);
-    if (wish == Wish::home && !by_balancer) detacher_.settle_when_home(p);
 }
 
 // A thread can't be detached in the middle of a write, which may last for ever. The balancer waits for that, and a user is
@@ -193,22 +188,15 @@ bool ControlServer::gives_up_handover(Asker& a, Process& p) {
     auto is_awaited = [](auto& t) { return t.second->to_stop && t.second->call.is_at_home(); };
     if (a.waits && std::ranges::any_of(p.threads, is_awaited)) return false;
     if (!p.state.is_remote() && has_long_write(p) && TaskStatus(p.pid).number("Threads") == p.threads.size()) {
-        p.state.set_detach(ProcessState::Detach::no);
+        p.state.cancel_detach();
         return true;
     }
     if (std::exchange(a.waits, false)) bring_home(p, Wish::detach, false, a.place), detacher_.detach_at_home(p);
     return false;
 }
 
-// An untraced process has no record that could hold a lock, or pass it to its children.
-void ControlServer::on_steer(uint64_t client, const AskFrame& ask) {
-    if (ask.place == "lock" && !table_.process(ask.pid)) {
-        if (auto held = detacher_.take_back_residents(ask.pid); !held) return control_.refuse(client, held.error().what);
-        if (auto p = table_.process(ask.pid)) p->state.set_goal(Goal::home);
-    }
-    Steering of_untraced;
-    auto p = table_.process(ask.pid);
-    auto& steering = p ? p->steering : of_untraced;
+void ControlServer::on_steer(uint64_t client, const AskFrame& ask, Process& p) {
+    auto& steering = p.steering;
     if (ask.place == checkpoint::kOrder) return order_checkpoint(client, p);
     if (ask.place == Steering::kAskAboutRecovery)
         return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .bytes = steering.recoveries, .text = std::string(name(steering.recover))});
@@ -218,13 +206,13 @@ void ControlServer::on_steer(uint64_t client, const AskFrame& ask) {
     control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = to_hex(steering)});
 }
 
-void ControlServer::order_checkpoint(uint64_t client, Process* p) {
+void ControlServer::order_checkpoint(uint64_t client, Process& p) {
     if (!control_.is_owner(client)) return control_.refuse(client, "only its owner can take a checkpoint of it");
-    if (!p || !p->state.is_remote())
+    if (!p.state.is_remote())
         return control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = "home"});
-    auto answer = p->state.is_held_at_exec() ? Permission::starting : p->may_begin(Operation::checkpoint);
+    auto answer = p.state.is_held_at_exec() ? Permission::starting : p.may_begin(Operation::checkpoint);
     if (is_refusal(answer)) return control_.refuse(client, std::string(explain(answer)));
-    if (auto ordered = planner_.order(*p, client); !ordered) control_.refuse(client, ordered.error().what);
+    if (auto ordered = planner_.order(p, client); !ordered) control_.refuse(client, ordered.error().what);
 }
 
 // A mover answers, with the rights of this supervisor. So a caller in a sandbox is marked as such.
@@ -235,23 +223,23 @@ void ControlServer::on_library(int socket, std::string_view request) {
     auto p = table_.process(pid);
     bool has_fewer_rights = TaskStatus(pid).number("NoNewPrivs") != TaskStatus(HomePid(getpid())).number("NoNewPrivs");
     if (auto subject = asks_for_inheritance(request)) return send_job_of(*subject, socket, !has_fewer_rights);
-    if (!p && !residents_.find(pid)) return;
+    if (!p) return;
     policy_.reread();
     JobOptions options = setup_;
     options.rules = policy_.rules();
-    LibraryRequest asked{peer->pid, has_fewer_rights || (p && p->steering.confinement), std::string(request)};
+    LibraryRequest asked{peer->pid, has_fewer_rights || p->steering.confinement, std::string(request)};
     if (auto started = start_mover(asked, options, socket); !started) answer_library(socket, std::unexpected(started.error()));
 }
 
 void ControlServer::send_job_of(HomePid pid, int socket, bool with_descriptors) {
     auto p = table_.process(pid);
-    if (!p && !residents_.find(pid)) return send_no_inheritance(socket);
-    JobStanding standing{.options = setup_, .trusts_other_users = trusts_other_users(), .is_away = p && p->state.is_remote()};
+    if (!p) return send_no_inheritance(socket);
+    JobStanding standing{.options = setup_, .trusts_other_users = trusts_other_users(), .is_away = p->state.is_remote()};
     standing.options.rules = policy_.rules();
-    if (p) standing.cpu_suspects = p->cpu_needs.suspects();
-    if (p && p->balanced) {
+    standing.cpu_suspects = p->cpu_needs.suspects();
+    if (p->balanced) {
         standing.daemon = setup_.daemon;
-    } else if (p && !p->state.is_wanted_home() && session_.is_up()) {
+    } else if (!p->state.is_wanted_home() && session_.is_up()) {
         standing.node = place_of_address(setup_.node_address);
         standing.has_embedded_node = setup_.node_address.empty();
     }
@@ -262,15 +250,10 @@ void ControlServer::send_job_of(HomePid pid, int socket, bool with_descriptors) 
     send_inheritance(socket, standing, descriptors);
 }
 
-// Nothing has to travel: it is one of the residents, or somebody only wants to know whether it is ours.
-void ControlServer::answer_at_once(uint64_t client, const AskFrame& ask) {
-    if (ask.wish == Wish::next_node) return control_.refuse(client, "it is at home");
-    auto p = table_.process(ask.pid);
-    const char* text = p && p->balanced ? kIsBalanced : "";
-    if (p && ask.place == kWouldLeave && would_leave(*p)) text = kWouldLeave;
-    control_.send(client, FrameType::moved,
-                  MovedFrame{.step = MovedFrame::Step::done, .text = text, .asleep = residents_.asleep_of(ask.pid)});
-    if (ask.wish == Wish::detach) residents_.remove(ask.pid, true);
+void ControlServer::tell_whose(uint64_t client, const AskFrame& ask, const Process& p) {
+    const char* text = p.balanced ? kIsBalanced : "";
+    if (ask.place == kWouldLeave && would_leave(p)) text = kWouldLeave;
+    control_.send(client, FrameType::moved, MovedFrame{.step = MovedFrame::Step::done, .text = text});
 }
 
 // A save sends processes back to their nodes afterwards.
@@ -321,7 +304,6 @@ void ControlServer::tell_all(uint64_t client, bool with_protection) {
     if (with_protection) protections_.check_inputs(InputFiles::kMostFiles);
     for (auto& [pid, p] : table_.processes())
         if (with_protection) control_.send(client, FrameType::checkpoint, checkpoint::StatusFrame{protections_.status_of(*p)});
-    for (auto& said : residents_.all()) tell_one(client, std::move(said), std::nullopt);
     std::vector<PlacedFrame> unanswered;
     for (auto& [pid, p] : table_.processes()) {
         if (!is_leader(pid)) continue;
@@ -442,10 +424,7 @@ MovedFrame ControlServer::how_far(const Asker& a) {
     if (p && a.wish == Wish::detach && !(p->state.is_to_detach() && std::ranges::all_of(p->threads, ended)))
         return is(Step::under_way, has_long_write(*p) ? kWritesTooMuch : "");
     if (incoming_.others_bring_shared_memory(a.pid)) return is(Step::under_way, "who shares memory with it comes, too");
-    auto is_held_up = [](auto& t) { return t.second->long_write || t.second->call.has_ended(); };
-    bool settles = p && p->is_in_its_own_code() && !p->borrowed && (p->state.is_to_settle() || detacher_.is_to_settle(a.pid));
-    if (settles && !std::ranges::all_of(p->threads, is_held_up)) return is(Step::under_way, "");
-    bool gone = !p && (a.wish == Wish::detach ? !is_leader(a.pid) : !residents_.has(a.pid));
+    bool gone = !p && (a.wish != Wish::detach || !is_leader(a.pid));
     return gone ? is(Step::failed, "it has ended") : is(Step::done, "");
 }
 
@@ -480,7 +459,7 @@ void ControlServer::tell_askers() {
                             !first.front().was_in_job;
         if (said.step == Step::failed && p) p->balanced |= a.has_pinned;
         if (said.step == Step::failed && was_to_begin && p && !p->state.is_remote() && p->moves == 0 && !p->balanced)
-            p->state.set_detach(ProcessState::Detach::for_good);
+            p->state.want_detach();
         control_.send(a.client, FrameType::moved, said);
         return said.step != Step::under_way;
     });

@@ -23,7 +23,6 @@ struct ControlServerDeps {
     Link& link_;
     Control& control_;
     SupervisorGroup& group_;
-    Residents& residents_;
     ProcessTable& table_;
     JobPolicy& policy_;
     NodeSession& session_;
@@ -53,7 +52,7 @@ public:
     bool completes_listing(uint64_t query, std::string_view text);
 
 private:
-    void on_steer(uint64_t client, const AskFrame&);
+    void on_steer(uint64_t client, const AskFrame&, Process&);
     void send_job_of(HomePid, int socket, bool with_descriptors);
     void bring_home(Process&, Wish, bool by_balancer, std::string_view place);
     bool gives_up_handover(Asker&, Process&);
@@ -62,12 +61,12 @@ private:
     void postpone(uint64_t client, const AskFrame&);
     void call_off_waiting_moves(HomePid);
     bool leads_to_own_node(uint64_t client, const AskFrame&);
-    void order_checkpoint(uint64_t client, Process*);
+    void order_checkpoint(uint64_t client, Process&);
     void tell_all(uint64_t client, bool with_protection);
     void tell_one(uint64_t client, PlacedFrame, std::optional<std::string_view> use_there);
     void tell_unanswered(uint64_t client, std::vector<PlacedFrame>, std::chrono::milliseconds waited);
     void end_overdue_listings();
-    void answer_at_once(uint64_t client, const AskFrame&);
+    void tell_whose(uint64_t client, const AskFrame&, const Process&);
     [[nodiscard]] bool would_leave(const Process&) const;
     MovedFrame how_far(const Asker&);
 

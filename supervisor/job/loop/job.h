@@ -37,7 +37,6 @@
 #include "supervisor/lifecycle/exec/libuv_rings.h"
 #include "supervisor/lifecycle/tasks/lifecycle.h"
 #include "supervisor/lifecycle/tasks/losses.h"
-#include "supervisor/lifecycle/detach/residents.h"
 #include "supervisor/lifecycle/tasks/supervisor_deaths.h"
 #include "supervisor/lifecycle/tasks/termination.h"
 #include "supervisor/migration/to_node/deferred_work.h"
@@ -120,7 +119,6 @@ private:
     Link& link_;
     Control control_;
     SupervisorGroup group_;
-    Residents residents_{loop_};
     Tasks tasks_;
     JobStats stats_;
     SharedFiles shared_{[this](HomePid pid) {
@@ -208,14 +206,12 @@ private:
     ProgramStart programs_{{setup_, link_, stats_, table_, registry_, policy_, injector_, session_, old_copies_,
         file_server_, metadata_, syscalls_, lifecycle_, termination_, detacher_, placement_, wide_, escapes_,
         first_checkpoints_, mpi_}, std::bind_front(&Job::on_exec, this)};
-    Losses losses_{{setup_, loop_, group_, residents_, table_, report_, policy_}};
+    Losses losses_{{setup_, loop_, group_, table_, report_, policy_}};
     SupervisorDeaths deaths_{{setup_, loop_, group_, table_, report_, losses_}};
-    Termination termination_{{setup_, link_, control_, stats_, residents_, shared_, table_, registry_, injector_,
+    Termination termination_{{setup_, link_, control_, stats_, shared_, table_, registry_, injector_,
         report_, session_, old_copies_, requests_, protections_, signals_, detacher_, outgoing_, restorer_, recovery_,
         losses_},
-        {.has_balancer = std::bind_front(&JobBalancing::has_balancer, &balancing_),
-         .placed = std::bind_front(&ControlServer::placed, &control_server_),
-         .revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_),
+        {.revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_),
          .on_guest_ended = std::bind_front(&UsageWatch::on_exit, &usage_)}};
     DeferredStops deferred_stops_{{table_, kept_, file_server_.lookups(), policy_, mpi_},
         std::bind_front(&ProcessDriver::on_status, &driver_)};
@@ -225,10 +221,9 @@ private:
         {.on_thread_ending = std::bind_front(&Job::on_thread_ending, this),
          .freezes = [this](DeputyThread& t, int status) { return dispatcher_.holds_again(*t.process) || freezer_.on_event_stop(t, status); },
          .holds_back = std::bind_front(&AutomaticSaves::holds_back, &saves_)}};
-    Detacher detacher_{{setup_, loop_, stats_, residents_, table_, injector_, report_, session_, old_copies_, requests_,
+    Detacher detacher_{{setup_, loop_, stats_, table_, injector_, report_, session_, old_copies_, requests_,
         procfs_, termination_, outgoing_},
-        {.tell_askers = std::bind_front(&ControlServer::tell_askers, &control_server_),
-         .on_program_at_home = std::bind_front(&Job::on_program_at_home, this),
+        {.on_program_at_home = std::bind_front(&Job::on_program_at_home, this),
          .hold_for_shared_files = std::bind_front(&FileRecalls::hold, &recalls_)}};
     Handovers handovers_{{loop_, group_, table_, registry_, injector_, report_, termination_, usage_}};
     ExecPlacement placement_{{setup_, loop_, link_, group_, table_, session_, programs_, handovers_, detacher_, outgoing_},
@@ -263,11 +258,11 @@ private:
     ProtectionReporter reporter_{setup_, loop_, protections_};
     ExposureWatch exposures_{{setup_, loop_, group_, table_, report_, activity_, proc_queries_, protections_},
         exposure_thresholds()};
-    ControlServer control_server_{{setup_, loop_, link_, control_, group_, residents_, table_, policy_, session_, requests_,
+    ControlServer control_server_{{setup_, loop_, link_, control_, group_, table_, policy_, session_, requests_,
         procfs_, protections_, detacher_, outgoing_, incoming_, relay_, planner_, balancing_, orders_}};
     Evictions evictions_{loop_, table_, report_};
     NodeSupervisors supervisors_{setup_, group_, policy_};
-    GroupRole role_{{setup_, loop_, link_, group_, tasks_, residents_, table_, session_, detacher_},
+    GroupRole role_{{setup_, loop_, link_, group_, tasks_, table_, session_, detacher_},
         {.is_link_busy = [this] { return relay_.is_busy() || arrivals_.is_busy() || old_copies_.has_old_copies() ||
                                          !requests_.requests().empty() || table_.keeps_all_at_home(); },
          .close_link = std::bind_front(&Job::close_link, this)}};

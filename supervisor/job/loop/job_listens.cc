@@ -15,7 +15,6 @@ bool Job::tend_journeys() {
     control_server_.tell_askers();
     has_news |= orders_.tend();
     has_news |= control_server_.resume_postponed();
-    detacher_.settle_who_is_home();
     has_news |= driver_.has_work();
     driver_.run();
     return has_news || group_.has_messages();
@@ -25,7 +24,7 @@ bool Job::tend_journeys() {
 bool Job::hear_link() {
     bool any = false;
     auto needs_node = [this] {
-        return !table_.processes().empty() || !group_.rows().empty() || !residents_.empty() || session_.silence().awaits_receipt();
+        return !table_.processes().empty() || !group_.rows().empty() || session_.silence().awaits_receipt();
     };
     while (session_.is_up() && !session_.is_broken() && needs_node()) {
         table_.retired().free();

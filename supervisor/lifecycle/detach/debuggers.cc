@@ -31,7 +31,7 @@ bool is_under_way(const DeputyProcess& p) {
 void Detacher::let_go_for_debugger(HomePid pid, const Reason& reason) {
     auto p = table_.process(pid);
     if (!p) return;
-    p->state.set_detach(ProcessState::Detach::for_good);
+    p->state.want_detach();
     p->state.want_home(reason);
     if (p->departure) outgoing_.stay(*p, reason);
     if (p->homecoming && !p->state.is_remote()) leave_calls(*p);

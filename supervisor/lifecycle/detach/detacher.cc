@@ -11,10 +11,10 @@
 
 #include "loader/os/task_status.h"
 #include "supervisor/base/counters/stats.h"
+#include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/options/reasons.h"
 #include "supervisor/files/procfs/home_procfs.h"
 #include "supervisor/forwarding/signals/home_threads.h"
-#include "supervisor/lifecycle/detach/residents.h"
 #include "supervisor/lifecycle/exec/exec_again.h"
 #include "supervisor/lifecycle/tasks/termination.h"
 #include "supervisor/links/control/migration_requests.h"
@@ -189,10 +189,9 @@ void Detacher::call_all_home(std::string_view why, std::string_view warning) {
 
 // A journey can't be: whoever is at home goes on without us, or as soon as he is out of our code. Others may be away.
 void Detacher::let_go_who_is_home() {
-    residents_.clear();
     for (auto& [pid, p] : table_.processes()) {
         if (p->state.is_remote()) continue;
-        p->state.set_detach(ProcessState::Detach::for_good);
+        p->state.want_detach();
         detach_at_home(*p);
     }
 }
@@ -213,6 +212,25 @@ void Detacher::detach_at_home(Process& p) {
     for (auto t : running) t->asleep = asleep(t->tid);             // while none of them stands still
     for (auto t : running) interrupt(*t);
     taken_over_look_.ring_in(look_again_in_);      // the main thread may be nobody's any more
+}
+
+DeputyProcess& Detacher::take_on(const HeldProcess& held) {
+    auto& p = table_.add_process(held.pid);
+    p.untraced_before = held.runs;
+    if (held.runs) p.program = program_of(p.pid), p.is_now(false, "it was running here");
+    for (auto tid : held.threads)
+        if (auto& t = table_.add_thread(p, tid, 0); held.runs) t.call.run_at_home();
+    for (auto& sleep : held.asleep)
+        if (p.threads.contains(sleep.tid)) table_.thread(sleep.tid)->sleeps_here = if_still_in(sleep);
+    p.remote_cpu = held.remote_cpu;
+    p.cpu_needs = CpuNeeds(held.cpu_suspects);
+    p.steering = held.runs ? held.steering : setup_.rules.steering;
+    if (auto given = setup_.rules.steering.recover; given != RecoverMode::unset) p.steering.recover = given;
+    if (p.remote_cpu.must_be_added_at_home()) {  // its calls can be watched only from a stop on
+        for (auto& [tid, t] : p.threads) t->asleep = asleep(tid);
+        for (auto& [tid, t] : p.threads) interrupt(*t);
+    }
+    return p;
 }
 
 void Detacher::join(MigrationRegistry& registry) {

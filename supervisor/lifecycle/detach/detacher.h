@@ -2,7 +2,6 @@
 // whether the supervisor is to end. It may call the services and the other core components.
 #pragma once
 #include <functional>
-#include <set>
 #include <vector>
 
 #include "supervisor/process/records/deputies.h"
@@ -15,7 +14,6 @@ struct DetacherDeps {
     const JobSetup& setup_;
     Loop& loop_;
     JobStats& stats_;
-    Residents& residents_;
     ProcessTable& table_;
     DeputyInjector& injector_;
     JobReport& report_;
@@ -30,7 +28,6 @@ struct DetacherDeps {
 class Detacher : DetacherDeps, DeputyNames {
 public:
     struct Hooks {
-        std::function<void()> tell_askers;
         // It is still stopped behind its exec.
         std::function<void(DeputyProcess&)> on_program_at_home;
         std::function<bool(HomePid, HomeTid, std::function<void()> retry)> hold_for_shared_files;
@@ -53,14 +50,9 @@ public:
     void let_go_who_is_home();
     bool may_end() const;
     void detach_at_home(Process&);
-    void settle_when_home(const Process&);
-    void settle_who_is_home();
     Process& take_on(const HeldProcess&);
-    Status take_back_residents(HomePid);
     bool is_asked_to_end() const { return asked_to_end_; }
     bool has_left_node() const { return has_left_node_; }
-    bool is_to_settle(HomePid pid) const { return to_settle_.contains(pid); }
-    void cancel_settling(HomePid pid) { to_settle_.erase(pid); }
 
 private:
     void call_all_home(std::string_view why, std::string_view warning);
@@ -72,12 +64,10 @@ private:
 
     Hooks hooks_;
 
-    std::set<HomePid> to_settle_;  // These are detached as soon as they are at home, and stay in the job.
     Alarm taken_over_look_{loop_, [this] { look_for_taken_over(); }};
     std::chrono::milliseconds look_again_in_{1};
     std::vector<Debugger> debuggers_;
     bool asked_to_end_ = false, has_left_node_ = false;
-    bool privileged_ = may_trace_anybody();
 };
 
 }  // namespace omx

@@ -2,8 +2,6 @@
 #include <sys/wait.h>
 
 #include "supervisor/base/options/run_options.h"
-#include "supervisor/lifecycle/detach/detacher.h"
-#include "supervisor/lifecycle/detach/residents.h"
 #include "supervisor/lifecycle/tasks/losses.h"
 #include "supervisor/lifecycle/tasks/termination.h"
 #include "supervisor/links/node/node_session.h"
@@ -31,7 +29,6 @@ bool Termination::force_exit(HomePid pid) {
     if (!p || p->state.is_handing_over()) return false;
     if (!std::exchange(p->watch.forces_exit, true)) {
         p->watch.delays_exit = true;
-        detacher_.cancel_settling(pid);
         interrupt_threads_at_home(*p);
     }
     losses_.tell_canceller({pid, ExitNews::Kind::is_forced});
@@ -39,7 +36,7 @@ bool Termination::force_exit(HomePid pid) {
 }
 
 void Termination::on_order(const ExitOrder& order) {
-    if (order.kind == ExitOrder::Kind::force) return force_exit_of_resident(order.pid);
+    if (order.kind == ExitOrder::Kind::force) return void(force_exit(order.pid));
     auto* p = table_.process(order.pid);
     if (!p) return;
     if (order.kind == ExitOrder::Kind::release) return release_exit(*p);
@@ -49,11 +46,6 @@ void Termination::on_order(const ExitOrder& order) {
 
 void Termination::on_leader_end() {
     for (auto& [pid, p] : table_.processes()) release_exit(*p);
-}
-
-void Termination::force_exit_of_resident(HomePid pid) {
-    if (!residents_.find(pid)) return;
-    if (!detacher_.take_back_residents(pid) || !force_exit(pid)) kill(pid.value, SIGKILL);
 }
 
 void Termination::release_exit(Process& p) {

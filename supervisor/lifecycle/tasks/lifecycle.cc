@@ -192,7 +192,7 @@ void Lifecycle::finish_clone_if_ready(Thread& parent) {
     if (parent.call.queued() && !parent.process->undo) syscalls_.run_waiting(parent);
     auto child = table_.process(HomePid(static_cast<pid_t>(result)));
     if (!parent.process->state.is_wanted_home() || !child) return;
-    if (parent.process->state.is_to_detach()) child->state.set_detach(ProcessState::Detach::for_good);
+    if (parent.process->state.is_to_detach()) child->state.want_detach();
     child->state.want_home(Cause::asked);
 }
 

@@ -6,7 +6,6 @@
 #include "loader/os/task_status.h"
 #include "protocol/base/masks.h"
 #include "supervisor/base/options/run_options.h"
-#include "supervisor/links/control/control_socket.h"
 #include "supervisor/links/group/supervisor_group.h"
 #include "supervisor/process/records/process_table.h"
 
@@ -141,16 +140,9 @@ bool LossCancellation::kill_rest(bool spares_commands) {
     return has_any;
 }
 
-// Whether a supervisor that this one can reach traces the process, or has it as a resident.
+// Whether a supervisor that this one can reach traces the process.
 bool LossCancellation::is_supervised(HomePid pid) const {
-    if (table_.process(pid) || (group_.is_leader() && group_.supervisor_of(HomeTid(pid.value)))) return true;
-    if (TaskStatus(pid).pid("TracerPid").value) return false;
-    auto line = ancestors_of(pid);
-    line.push_back(pid);
-    return std::ranges::any_of(find_supervisors(line), [this](pid_t supervisor) {
-        const auto is_it = [supervisor](const SupervisorRow& row) { return row.pid == supervisor; };
-        return supervisor == getpid() || (group_.is_leader() && std::ranges::any_of(group_.rows(), is_it));
-    });
+    return table_.process(pid) || (group_.is_leader() && group_.supervisor_of(HomeTid(pid.value)));
 }
 
 // The process may pass to another supervisor at any time, so all get the order.

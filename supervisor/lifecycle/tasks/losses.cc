@@ -7,7 +7,6 @@
 #include "protocol/cluster/daemon_socket.h"
 #include "supervisor/base/slow_io/job_outputs.h"
 #include "supervisor/base/slow_io/packed_output.h"
-#include "supervisor/lifecycle/detach/residents.h"
 #include "supervisor/links/group/supervisor_group.h"
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/process/records/process_table.h"
@@ -158,7 +157,6 @@ void Losses::tend() {
 }
 
 void Losses::kill_processes(bool also_guests) {
-    for (const auto& resident : residents_.all()) kill(resident.pid.value, SIGKILL);
     for (const auto& [pid, p] : table_.processes())
         if (!p->state.is_exiting() && (also_guests || !p->state.is_remote())) kill(pid.value, SIGKILL);
 }

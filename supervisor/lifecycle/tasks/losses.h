@@ -17,7 +17,6 @@ struct LossesDeps {
     const JobSetup& setup_;
     Loop& loop_;
     SupervisorGroup& group_;
-    Residents& residents_;
     ProcessTable& table_;
     JobReport& report_;
     JobPolicy& policy_;

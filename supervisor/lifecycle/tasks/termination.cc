@@ -19,7 +19,6 @@
 #include "supervisor/forwarding/signals/forced_exit.h"
 #include "supervisor/forwarding/signals/signal_router.h"
 #include "supervisor/lifecycle/detach/detacher.h"
-#include "supervisor/lifecycle/detach/residents.h"
 #include "supervisor/lifecycle/tasks/losses.h"
 #include "supervisor/links/control/migration_requests.h"
 #include "supervisor/links/node/job_report.h"
@@ -54,7 +53,6 @@ void Termination::on_link_lost() {
             restorer_.go_back(*p);  // if all of it is here
     for (auto p : away)
         if (!p->threads.empty()) lose_guest(*p);
-    if (!hooks_.has_balancer()) residents_.clear();
     shared_.forget_all();
 }
 
@@ -271,10 +269,7 @@ void Termination::forget(HomeTid tid) {
         if (!a.takes_over) continue;
         for (auto& report : p->remote_cpu.as_reports(p->pid)) control_.send(a.client, FrameType::used, report, 0);
     }
-    if (p->state.is_to_settle() && (session_.is_up() || hooks_.has_balancer()))
-        residents_.add(hooks_.placed(*p), std::move(p->left_asleep));
-    else if (table_.threads().empty() && p->pid == setup_.command && TaskStatus(p->pid).has_ended())
-        let_others_go_first();
+    if (table_.threads().empty() && p->pid == setup_.command && TaskStatus(p->pid).has_ended()) let_others_go_first();
     // SIGKILL takes a thread out of any stop, and on to the one at its exit. If that happens just before we let it go
     // on from the first, it is the second that it goes on from, unseen: no request names the stop that it is meant for.
     bool leaving = p->departure && p->departure->state.phase() >= MigrationPhase::mapping;

@@ -14,7 +14,6 @@ struct TerminationDeps {
     Link& link_;
     Control& control_;
     JobStats& stats_;
-    Residents& residents_;
     SharedFiles& shared_;
     ProcessTable& table_;
     const MigrationRegistry& registry_;
@@ -35,8 +34,6 @@ struct TerminationDeps {
 class Termination : TerminationDeps, DeputyNames {
 public:
     struct Hooks {
-        std::function<bool()> has_balancer;
-        std::function<PlacedFrame(Process&)> placed;
         std::function<void(HomePid)> revoke_delegations;
         // Its deputy has not exited yet.
         std::function<void(Process&)> on_guest_ended;
@@ -71,7 +68,6 @@ public:
 
 private:
     void end_lost_deputy(Process&, const std::string& text, bool is_killed);
-    void force_exit_of_resident(HomePid);
     void release_exit(Process&);
     void exit_now(Process&);
     void abandon_guest(Process&);

@@ -21,7 +21,6 @@ namespace omx {
 
 namespace {
 
-constexpr int kAnswerMs = 2000;
 constexpr timespec kSilence{3, 0};         // after which a command says what it waits for
 
 volatile sig_atomic_t interrupts = 0;
@@ -115,26 +114,9 @@ std::optional<pid_t> supervisor_of(HomePid pid) {
     return static_cast<pid_t>(tracer);
 }
 
-std::optional<pid_t> job_of(HomePid pid) {
-    if (auto tracer = supervisor_of(pid)) return tracer;
-    auto line = ancestors_of(pid);
-    line.insert(line.begin(), pid);
-    std::optional<pid_t> silent;
-    for (auto supervisor : find_supervisors(line)) {
-        auto peer = reach_supervisor(supervisor);
-        if (!peer || !may_speak_for(peer->user, pid)) continue;
-        peer->link->send(FrameType::ask, 0, AskFrame{.wish = Wish::whose, .pid = pid});
-        auto frame = peer->link->receive_wait(kAnswerMs);
-        if (!frame && frame.error().code == ETIMEDOUT) silent = supervisor;
-        auto said = frame && frame->type == FrameType::moved ? decode<MovedFrame>(frame->body) : fail("");
-        if (said && said->step == MovedFrame::Step::done) return supervisor;
-    }
-    return silent;                                 // it may be that one's, and must not be given a second job
-}
-
 static Result<StandingInJob> look_up_once(HomePid pid) {
     auto in_none = missed(fmt::format("process {0} is in no job of omxsup: `omxsup attach {0}` hands it to the balancer", pid.value));
-    auto supervisor = job_of(pid);
+    auto supervisor = supervisor_of(pid);
     if (!supervisor) return in_none;
     auto job = std::move(list_jobs({*supervisor}).front());
     auto its = row_of(pid, job);
@@ -148,7 +130,7 @@ Result<StandingInJob> standing_in_job(HomePid pid) {
 }
 
 static Result<std::optional<JobInheritance>> inherit_once(HomePid pid, const JobOptions& given) {
-    auto supervisor = job_of(pid);
+    auto supervisor = supervisor_of(pid);
     if (!supervisor) return std::nullopt;
     auto told = ask_for_inheritance(*supervisor, pid);
     if (!told || *told) return told;
@@ -186,7 +168,7 @@ bool was_interrupted() { return interrupts; }
 
 static Result<MovedFrame> ask_once(HomePid pid, Wish wish, const std::string& place, bool by_balancer, RemoteCpuTime* carried) {
     if (!TaskStatus(pid).exists()) return fail(fmt::format("there is no process {}", pid.value));
-    auto supervisor = job_of(pid);
+    auto supervisor = supervisor_of(pid);
     if (!supervisor) return missed(fmt::format("process {} is in no job of omxsup", pid.value));
     auto peer = reach_supervisor(*supervisor);
     if (!peer) return missed(peer.error().what);
@@ -198,7 +180,7 @@ static Result<MovedFrame> ask_once(HomePid pid, Wish wish, const std::string& pl
     if (carried) carried->commit();
     // A supervisor ends when it has handed over its last process.
     if (!moved && moved.error().code == EOWNERDEAD && wish != Wish::next_node &&
-        (await_handover(pid, {}) || job_of(pid).value_or(*supervisor) != *supervisor))
+        (await_handover(pid, {}) || supervisor_of(pid).value_or(*supervisor) != *supervisor))
         return missed(moved.error().what);
     if (moved && moved->step == MovedFrame::Step::failed) {
         auto why = fmt::format("process {}: {}", pid.value, moved->text);

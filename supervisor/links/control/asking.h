@@ -14,10 +14,8 @@
 
 namespace omx {
 
-// The supervisor that traces it, if one does.
+// The supervisor that traces it. A process without one is in no job.
 std::optional<pid_t> supervisor_of(HomePid);
-// … or whose resident it is (residents.h). nullopt: it is in no job.
-std::optional<pid_t> job_of(HomePid);
 
 struct StandingInJob {
     PlacedFrame placed;

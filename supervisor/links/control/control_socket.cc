@@ -36,9 +36,8 @@ std::set<std::string> abstract_names(std::string_view prefix) {
     return names;
 }
 
-Result<UniqueFd> bind_control_socket(HomePid resident) {
+Result<UniqueFd> bind_control_socket() {
     auto name = fmt::format("{}{}", kPrefix, getpid());
-    if (resident.value) name += fmt::format("/{}", resident.value);
     auto socket = abstract_socket(name, bind);
     if (socket || socket.error().code != EADDRINUSE) return socket;
     std::random_device random;
@@ -51,17 +50,14 @@ std::vector<ControlName> control_names() {
         ControlName name{.text = text};
         const char* end = text.data() + text.size();
         const char* next = std::from_chars(text.data() + kPrefix.size(), end, name.supervisor).ptr;
-        if (next != end && *next == '/') next = std::from_chars(next + 1, end, name.resident.value).ptr;
         if (name.supervisor > 0 && (next == end || *next == '-')) names.push_back(std::move(name));
     }
     return names;
 }
 
-std::vector<pid_t> find_supervisors(std::span<const HomePid> residents) {
+std::vector<pid_t> find_supervisors() {
     std::set<pid_t> found;
-    for (const auto& name : control_names())
-        if (residents.empty() ? name.resident.value == 0 : std::ranges::count(residents, name.resident) > 0)
-            found.insert(name.supervisor);
+    for (const auto& name : control_names()) found.insert(name.supervisor);
     return {found.begin(), found.end()};
 }
 

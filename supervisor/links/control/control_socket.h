@@ -2,10 +2,8 @@
 // leaves nothing behind, but any user can bind any name there. A name is therefore only a hint, and the kernel's
 // credentials decide whom to believe.
 //
-//     omxsup/SUPERVISOR        takes requests (control.h)
-//     omxsup/SUPERVISOR/PID    only shows which supervisor to ask about an untraced process (residents.h)
-//
-// If a name is taken, the supervisor appends a dash and a random number to it.
+// The name is omxsup/PID, and takes requests (control.h). If it is taken, the supervisor appends a dash and a random
+// number to it.
 #pragma once
 #include <sys/types.h>
 
@@ -22,18 +20,17 @@ namespace omx {
 // Those that are bound in this network namespace.
 std::set<std::string> abstract_names(std::string_view prefix);
 
-// A non-blocking socket with the first name above for this process, or with the second for `resident`.
-Result<UniqueFd> bind_control_socket(HomePid resident = {});
+// A non-blocking socket with that name for this process.
+Result<UniqueFd> bind_control_socket();
 
 struct ControlName {
     std::string text;
     pid_t supervisor = 0;
-    HomePid resident;  // 0 for the socket that takes requests.
 };
 // All that are bound in this network namespace, each once.
 std::vector<ControlName> control_names();
-// The supervisors that take requests or, given `residents`, those that claim one of them. In ascending order.
-std::vector<pid_t> find_supervisors(std::span<const HomePid> residents = {});
+// The supervisors that take requests, in ascending order.
+std::vector<pid_t> find_supervisors();
 
 struct ControlConnection {
     UniqueFd socket;

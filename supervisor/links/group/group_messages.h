@@ -86,7 +86,7 @@ struct Purpose {
     uint64_t proposal = 0;     // The balancer's move that this is a part of.
     bool is_new_fork = false;  // It has not run yet, and must not before it has left.
     // How it stood before a command asked for it. It stands so again if the move is refused.
-    bool was_away = false, was_wanted_home = false, was_untraced = false;
+    bool was_away = false, was_wanted_home = false;
 };
 
 // Answered by a HandoverDone.

@@ -83,7 +83,7 @@ void IncomingMigration::stay_there(Process& p) {
     p.coming_ahead.reset();
     p.remote_cpu.roll_back();
     bool moved_on = h->is_relay(), was_migration = !h->is_checkpoint() && !p.state.is_guest_gone();
-    if (was_migration && !moved_on) p.state.set_goal(Goal::none), p.state.set_detach(ProcessState::Detach::no);
+    if (was_migration && !moved_on) p.state.set_goal(Goal::none), p.state.cancel_detach();
     if (moved_on && p.state.goal() == Goal::other_node) p.state.set_goal(Goal::none);
     if (was_migration)
         p.why = h->stays.with_prefix(h->stays.cause == Cause::called_off ? ""

@@ -88,7 +88,7 @@ void ProcessState::relocate(bool is_remote) {
 
 void ProcessState::begin_migration(MigrationKind kind) {
     migration_ = kind;
-    if (kind == MigrationKind::outgoing) goal_ = Goal::none, detach_ = Detach::no;
+    if (kind == MigrationKind::outgoing) goal_ = Goal::none, is_to_detach_ = false;
     update();
 }
 

@@ -56,12 +56,6 @@ struct Fate {
 
 class ProcessState {
 public:
-    enum class Detach : uint8_t {
-        no,
-        in_job,  // It stays a member of the job (residents.h).
-        for_good,
-    };
-
     ProcessState(HomePid pid, Agenda& agenda) : pid_(pid), agenda_(agenda) {}
 
     // Events of a new program.
@@ -103,7 +97,8 @@ public:
     // Requests. The goal `home` lasts at home, where it keeps the process's next programs and children too.
     void want_home(Reason);
     void set_goal(Goal);
-    void set_detach(Detach how) { detach_ = how; }
+    void want_detach() { is_to_detach_ = true; }
+    void cancel_detach() { is_to_detach_ = false; }
     void call_off_return(bool is_called_off = true) { is_called_off_ = is_called_off; }
     void ask(Next, HomeTid = {}, int status = 0);
     std::optional<DriverStep> take_step();
@@ -133,8 +128,7 @@ public:
     [[nodiscard]] std::optional<Fate> fate() const { return fate_; }
     [[nodiscard]] bool is_wanted_home() const { return goal_ == Goal::home; }
     [[nodiscard]] bool is_return_called_off() const { return is_called_off_; }
-    [[nodiscard]] bool is_to_detach() const { return detach_ != Detach::no; }
-    [[nodiscard]] bool is_to_settle() const { return detach_ == Detach::in_job; }
+    [[nodiscard]] bool is_to_detach() const { return is_to_detach_; }
 
 private:
     void update();
@@ -159,7 +153,7 @@ private:
 
     Goal goal_ = Goal::none;
     Reason reason_for_return_;
-    Detach detach_ = Detach::no;
+    bool is_to_detach_ = false;
     bool is_called_off_ = false;
     std::vector<DriverStep> steps_;
 };

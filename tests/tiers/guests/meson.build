@@ -39,7 +39,7 @@ foreach name, guest : guests
     moves = ''
   else
     modes = is_slow ? 'held/held-onward/held-no-room' : 'lanes,held/held-onward/held-no-room'
-    moves = 'recalled,moved,onward,settling,disturbed,held,held-onward,held-no-room'
+    moves = 'recalled,moved,onward,disturbed,held,held-onward,held-no-room'
     movable += name
   endif
   title = 'guest ' + name.replace('_', ' ')
