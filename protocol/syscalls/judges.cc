@@ -35,6 +35,7 @@ Placement place_mmap(const CallArgs& args) {
         return {Place::life, "home tries: if it has huge pages, the guest comes home for them"};
     if (locks_memory(SYS_mmap, args)) return {Place::life, words::locking};
     if (flags & MAP_ANONYMOUS) return {Place::local, {}};
+    if (flags & MAP_LOCKED) return {Place::home, "only home knows how much of a file it may lock"};
     // Shared ones too: home tries first, so that what is refused natively is refused; what it can't let away, it says.
     return {Place::life, "home opens the way to the file's content, the node maps it"};
 }

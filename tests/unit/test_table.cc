@@ -110,6 +110,7 @@ TEST_CASE("mappings are placed by their flags") {
     CHECK(map(PROT_WRITE, MAP_SHARED_VALIDATE) == Place::life);
     CHECK(map(PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_HUGETLB) == Place::life);
     CHECK(map(PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_LOCKED) == Place::life);
+    CHECK(map(PROT_READ, MAP_PRIVATE | MAP_LOCKED) == Place::home);
     CHECK(place(SYS_munlock, {}) == Place::local);
 }
 

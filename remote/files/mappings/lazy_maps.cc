@@ -40,8 +40,7 @@ bool is_program(const CallArgs& args) { return (args[2] & PROT_EXEC) || (args[3]
 }  // namespace
 
 bool GuestMappings::to_be_mapped_lazily(const Process& p, const CallArgs& args, const FileKey& key) {
-    const bool is_locked = p.locks_future || (args[3] & MAP_LOCKED);
-    return !p.space->refused && !is_locked && may_be_lazy(key, is_program(args));
+    return !p.space->refused && !p.locks_future && may_be_lazy(key, is_program(args));
 }
 
 bool GuestMappings::may_be_lazy(const FileKey& key, bool program) {

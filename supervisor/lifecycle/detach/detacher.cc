@@ -50,7 +50,7 @@ void Detacher::settle_at_home(Process& p) {
     p.program = program_of(p.pid);
     p.remote_cpu.roll_back();  // a report that no total has followed
     if (p.state.is_held_for(Hold::hand_over)) return p.is_now(false, Cause::about_to_begin), p.state.ask(Next::place_program);
-    auto [hold, reason, raises, cause] = *p.state.release_program();
+    auto [hold, reason, cause] = *p.state.release_program();
     p.is_now(false, {cause, reason});
     if (hold != Hold::exec_again) p.state.run_program();
     stats_.processes.push_back({p.pid.value, p.program, "home", reason, 0, 0, 0, 0});

@@ -55,7 +55,6 @@ HandedProcess pack_record(const DeputyProcess& p) {
                       .is_balanced = p.balanced,
                       .is_wanted_home = p.state.is_wanted_home(),
                       .was_untraced = p.untraced_before,
-                      .raises_privileges = p.raises_privileges,
                       .is_wide = p.steering.is_wide,
                       .has_chosen_cpus = p.steering.has_chosen_cpus,
                       .recover = p.steering.recover,
@@ -90,7 +89,6 @@ DeputyProcess& unpack(const HandedProcess& handed, ProcessTable& table) {
     p.balanced = facts.is_balanced;
     if (facts.is_wanted_home) p.state.set_goal(Goal::home);
     p.untraced_before = facts.was_untraced;
-    p.raises_privileges = facts.raises_privileges;
     p.steering = handed.steering;
     p.steering.with_sharers_until = facts.with_sharers_until;
     p.steering.is_wide = facts.is_wide;

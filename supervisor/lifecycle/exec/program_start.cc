@@ -84,7 +84,6 @@ void ProgramStart::on_exec(HomeTid tid) {
     if (after != JobPolicy::AfterExec::gone) after = wide_.on_exec(*p, program, judged, after);
     if (after == JobPolicy::AfterExec::gone) return;
     const bool is_at_call_end = after == JobPolicy::AfterExec::at_call_end;
-    p->raises_privileges = judged.raises_privileges;
     if (judged.reason.empty()) mpi_.set_up_launch(*p);
     mpi_.tell_if_ranks_stay_home(*p, program);
     escapes_.on_exec(*p, program, judged);
@@ -173,7 +172,8 @@ void ProgramStart::start_on_node(Process& p, HomeTid caller, bool is_exec, bool 
     if (!stays.reason.empty()) return stay_home(p, std::move(stays), is_at_call_end);
 
     const bool leaves = session_.is_up();
-    if (privileged_ && p.raises_privileges) p.identity_changed = !has_our_rights(p.pid);
+    // The kernel computes the capabilities anew at every exec, also for a file without privileges.
+    if (is_exec && !p.identity_changed) p.identity_changed = !has_our_rights(p.pid);
     if (!is_exec) p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
     if (leaves) metadata_.before_image(p, first_checkpoints_.is_wanted_for(p));
     // A node that still has its former guest would add that guest's time once more, and knows the total anyway.

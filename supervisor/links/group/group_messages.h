@@ -56,7 +56,7 @@ struct HandedProcess {
         uint64_t calls = 0;
         uint32_t moves = 0;
         double with_sharers_until = 0;
-        bool is_balanced = false, is_wanted_home = false, was_untraced = false, raises_privileges = false;
+        bool is_balanced = false, is_wanted_home = false, was_untraced = false;
         bool is_wide = false, has_chosen_cpus = false;
         RecoverMode recover{};
         uint32_t recoveries = 0;

@@ -106,7 +106,6 @@ struct DeputyProcess {
     bool stopped = false;                     // by job control: nothing is run for it (F5)
     HomeTid unborn_of;                        // whose clone made it, until that one's guest is told: not yet on the node
     bool identity_changed = false;            // its uid, capabilities or limits may differ from the supervisor's (F22)
-    bool raises_privileges = false;           // the file of its program does
     bool identity_unsure = false;             // … by the call that it makes: to be looked at behind it
     std::optional<Vdsos> vdsos;               // where they are, once somebody has asked while it is at home
     // Signals that are ignored since their handler has run (SA_RESETHAND). The deputy has it still: to set the default would discard

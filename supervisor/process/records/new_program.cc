@@ -152,17 +152,15 @@ Judgement judge_new_program(HomePid pid, const std::string& program, bool privil
     // The kernel shuts everybody out of a process whose file its user may not read; that file may be setuid, too.
     if (!executable && (errno == EACCES || errno == EPERM))
         return {Hold::exec_again, "its file may be executed, but not be read"};
-    if (!executable) return {.raises_privileges = true};
-    auto how = raised_by(executable.get(), pid, served);
-    if (!privileged && !how.empty())
+    if (!executable) return {};
+    if (auto how = privileged ? "" : raised_by(executable.get(), pid, served); !how.empty())
         return {Hold::exec_again, fmt::format("it gets privileges ({}), which no traced process gets", how)};
-    if (sets_up_containers(program)) return {Hold::keep, "it sets up a container at home", !how.empty()};
+    if (sets_up_containers(program)) return {Hold::keep, "it sets up a container at home"};
     if (traces_others(program)) return {Hold::let_go, "it traces others, which no traced process's children let it"};
-    if (served && !served->is_read)
-        return {Hold::keep, "the server of its file has not let omxsup read it", !how.empty()};
+    if (served && !served->is_read) return {Hold::keep, "the server of its file has not let omxsup read it"};
     auto kind = std::max(leak_checkers.of(pid), preloaded_sanitizer(pid));
     if (kind != SanitizerKind::none) return judge_sanitizer(kind);
-    return {Hold::keep, was_away ? "" : bound_to_home(pid), !how.empty()};
+    return {Hold::keep, was_away ? "" : bound_to_home(pid)};
 }
 
 bool may_trace_anybody() {

@@ -14,11 +14,10 @@ enum class Hold : uint8_t {
 
 struct Judgement {
     Hold hold = Hold::keep;
-    std::string reason;              // Empty if it may leave.
-    bool raises_privileges = false;  // Its file is setuid or setgid, or has capabilities.
+    std::string reason;  // Empty if it may leave.
     Cause cause = Cause::other;
 
-    static Judgement because(Hold hold, Cause cause) { return {hold, Reason(cause).text, false, cause}; }
+    static Judgement because(Hold hold, Cause cause) { return {hold, Reason(cause).text, cause}; }
 };
 
 }  // namespace omx
