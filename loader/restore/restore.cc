@@ -52,12 +52,6 @@ struct Places {
     uint64_t plan = 0, plan_bytes = 0;          // goes with the runner
 };
 
-uint64_t clock_in_vdso() {
-    auto at = vdso_symbol(our_vdso(), "__omx_clock");
-    OMX_CHECK(at, "our vDSO has a clock");
-    return *at;
-}
-
 // What the guest uses or may come to use by growing.
 AddressGaps taken_by(const Image& image) {
     AddressGaps taken;
@@ -338,6 +332,12 @@ uint64_t plan_bytes(const Image& image, size_t in_place) {
 }
 
 }  // namespace
+
+uint64_t clock_in_vdso() {
+    auto at = vdso_symbol(our_vdso(), "__omx_clock");
+    OMX_CHECK(at, "our vDSO has a clock");
+    return *at;
+}
 
 Bytes vdso_with(const omx_clock& clock, uint32_t kernel_version) {
     View object = our_vdso();

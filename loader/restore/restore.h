@@ -67,6 +67,8 @@ Result<Plan> plan_restore(const Image& image, std::span<const int> files, NodeFi
 Bytes vdso_with(const omx_clock&, uint32_t kernel_version);
 // … and as it was before that. Of anything else, anything else.
 Bytes without_clock(Bytes vdso);
+// The offset of the omx_clock in our vDSO.
+uint64_t clock_in_vdso();
 // Room for the machine's own vDSO in the address space of such a guest, apart from where it is now.
 std::optional<uint64_t> place_for_vdso(const Image&, uint64_t now, uint64_t bytes);
 

@@ -49,6 +49,15 @@ Scheduling SchedulingHere::wanted(const Scheduling& at_home, bool folds) const {
     return s;
 }
 
+bool SchedulingHere::can_confine(const CpuSet& affinity) const {
+    return all_cpus_ || !(affinity.empty() ? usable_ : usable_ & affinity).empty();
+}
+
+bool SchedulingHere::folds_into_affinity(const Scheduling& at_home) const {
+    if (at_home.cpus.empty() || at_home.cpus.contains_all(homes_)) return true;
+    return (at_home.cpus & homes_).contains_all(wanted(at_home, true).cpus);
+}
+
 // One after the other: what this kernel doesn't allow stays as it is, the rest is done.
 void SchedulingHere::apply(HomeTid tid, const Scheduling& at_home, bool folds) const {
     auto now = scheduling_of(tid);

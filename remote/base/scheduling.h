@@ -16,9 +16,12 @@ public:
     void keep_within(const CpuNumbers& homes);
     void keep_nicer_than(int nice) { own_.nice = std::max(own_.nice, nice); }
     size_t usable_cpus() const { return own_.cpus.size(); }
-    // Some lent CPUs have numbers that guests must not see.
-    bool needs_folding() const { return usable_ != own_.cpus; }
-    bool can_confine() const { return !usable_.empty(); }
+    // A guest may have to run on a CPU whose number it must not see.
+    bool needs_folding() const { return !all_cpus_ && (usable_ != own_.cpus || !own_.cpus.contains_all(homes_)); }
+    // Whether a thread with this affinity can run here and see real numbers.
+    bool can_confine(const CpuSet& affinity) const;
+    // Whether the folded numbers of the CPUs on which a thread runs are all in its affinity.
+    bool folds_into_affinity(const Scheduling& at_home) const;
     // Here and at home: what is said of memory nodes means the same.
     bool one_memory_node() const { return one_memory_node_; }
     Scheduling wanted(const Scheduling& at_home, bool folds) const;

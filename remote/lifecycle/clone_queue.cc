@@ -253,6 +253,7 @@ void CloneQueue::finish_clone_if_ready() {
     if (!c.is_thread && parent.container) p.container = {{parent.container.at_home.pid_namespace, c.inner_id}, parent.container.here};
     auto& child = guests_.add_thread(p, c.number, c.inner_id);
     child.mask = caller->mask, child.mask_at_home = caller->mask_at_home;
+    child.affinity = caller->affinity;
     if (!c.is_thread) {
         timekeeper_.forget_use_of_ended(p.pid);                   // another process's, which nobody will wait for any more
         p.stage = Process::Stage::running;

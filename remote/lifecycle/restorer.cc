@@ -222,7 +222,8 @@ bool Restorer::has_room_for_stub() {
 void Restorer::send_home_if_unwelcome(Process& p, bool is_exec) {
     if (!is_exec && setup_.tasks.is_closed()) return source_.bring_home(p, std::string(kClosed), "");
     if (!is_exec && p.pid == surplus_) return source_.bring_home(p, std::string(kTooManyProcesses), "");
-    if (!p.folds_cpus && !setup_.scheduling->can_confine()) source_.bring_home(p, std::string(kNeedsRealCpuNumbers), "");
+    if (!p.folds_cpus && !setup_.scheduling->can_confine(guests_.thread(HomeTid(p.pid.value))->affinity))
+        source_.bring_home(p, std::string(kNeedsRealCpuNumbers), "");
 }
 
 // To make a process takes about as long as to take an image. If this fails, it will be tried, and told, with the image.
@@ -307,7 +308,9 @@ Status Restorer::hand_plan(Process& p, Restore& r, uint64_t notification) {
     NodeFiles own{.island_code = -1, .island_news = fast_path_.island_news(), .clocks = clocks_.pages(),
                   .traps_cpuid = setup_.cpu.traps_cpuid()};
     p.folds_cpus = setup_.numbering && !setup_.numbering->needs_real_numbers(r.image, files);
-    if (r.arrives && !p.folds_cpus && !setup_.scheduling->can_confine()) return fail(std::string(kNeedsRealCpuNumbers));
+    auto can_confine = [&](const ThreadState& each) { return setup_.scheduling->can_confine(each.scheduling.cpus); };
+    if (r.arrives && !p.folds_cpus && !std::ranges::all_of(r.image.threads, can_confine))
+        return fail(std::string(kNeedsRealCpuNumbers));
     own.island_code = fast_path_.island_code();
     auto staged = OMX_VALUE(p.rooms ? p.rooms->unstage(r.image.regions, r.in_place) : Unstaging());
     families_.forget(p.pid);
@@ -361,7 +364,6 @@ void Restorer::start_image(Thread& t) {
     first.regs.orig_rax = abi::kNoCall;
     if (!write_thread(t.tid, first) || (r.arrives && !leave_call(t))) return image_failed(p.pid, "its registers can't be set on this node");
     apply_limits(p.pid, r.image.limits);
-    setup_.scheduling->apply(first.tid, first.scheduling, p.folds_cpus);
     bool is_exec = r.is_exec;
     // Not sooner: until its exec the stub shares the worker's memory, and with that its oom_score_adj.
     if (!is_exec) be_first_to_die(p.pid, r.arrives), priority_.lower_autogroup(p.pid);
@@ -384,6 +386,7 @@ void Restorer::start_image(Thread& t) {
         r.image.files, [&](auto& f) { return f.device == 0 || is_remote(f) || shared_copies_.find(f.handle); });
     p.ours = std::move(r.plan->ours), p.system_call = r.plan->system_call, p.scratch = r.plan->scratch,
     p.clocks = r.plan->clocks, p.vdsos = r.plan->vdsos;
+    follow_scheduling(t, *setup_.scheduling, first.scheduling);
     p.rooms.reset(), p.going_ahead.reset();
     p.ids.reset();
     if (!r.arrives) p.ids = ids_of(r.image.auxv);

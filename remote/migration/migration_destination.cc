@@ -157,7 +157,7 @@ Status MigrationDestination::make_thread(Thread& leader, const ThreadState& s) {
     if (!made) return fail(fmt::format("this node can't make a thread with the number {}", s.tid.value));
     auto& t = guests_.add_thread(p, s.tid, ids.inner);
     t.mask = t.mask_at_home = s.blocked;
-    setup_.scheduling->apply(t.tid, s.scheduling, p.folds_cpus);
+    follow_scheduling(t, *setup_.scheduling, s.scheduling);
     return set_up_thread(t, s);
 }
 

@@ -105,7 +105,7 @@ private:
     MetadataCache metadata_{guests_, cached_files_, std::bind_front(&Journals::before_names, &journals_),
         std::bind_front(&OneWayCalls::tell_message, &one_way_)};
     DescriptorCalls descriptors_{setup_.features, guests_, one_way_, delegations_};
-    FileCalls files_{{guests_, contents_, one_way_, cached_files_, metadata_, descriptors_},
+    FileCalls files_{{setup_, guests_, contents_, one_way_, cached_files_, metadata_, descriptors_},
         {.restart = [](auto& t, auto& call) { interrupt_call(t, call, abi::kErestartNoIntr); },
          .tell_stores = [this](auto& p) { mappings_.tell_stores(p, SYS_write, {}); },
          .before_answer = std::bind_front(&Journals::before_answer, &journals_)}};

@@ -1,8 +1,13 @@
 """Cases of nice values, scheduling classes and CPUs: as home's kernel has a deputy, the node's has its guest."""
+import itertools
+import json
 import os
+import pathlib
 import resource
 
 from context import FAR_MODES, guest_of, read_line, wait_until
+from interface import Script
+from policy_rules import Evaluator
 
 CLASSES = {os.SCHED_OTHER: "other", os.SCHED_BATCH: "batch", os.SCHED_IDLE: "idle", os.SCHED_FIFO: "fifo"}
 
@@ -138,3 +143,50 @@ def case_cpu_that_the_node_lacks(ctx):
     expect_on_node(ctx, shell.process, (0, "other", {first}), "pinned to a CPU that the node lacks")
     ctx.expect(os.sched_getaffinity(shell.process.pid) == {last}, "home has forgotten what was asked for")
     ctx.end(shell.process, b"")
+
+
+def case_the_current_cpu_is_in_the_affinity_on_a_node_that_lacks_it(ctx):
+    if len(cpus()) == 1:
+        ctx.skip("one CPU only")
+    for lent, other in itertools.permutations([min(cpus()), max(cpus())]):
+        node = ctx.stage.node(under=("taskset", "-c", str(lent)))
+        for under in [], ["taskset", "-c", str(other)]:
+            words = [ctx.guest("cpu_numbers")]
+            native = ctx.run([*under, *words])
+            away = ctx.run([*under, ctx.stage.omxsup, "run", "--on", node.address, "--stats=stats", *words])
+            ctx.expect(away == native, f"{under} on CPU {lent} gives {away}, natively {native}")
+            stats = json.loads(pathlib.Path(ctx.stage.work, "stats").read_text())
+            ctx.expect(not stats["came_home"], f"{under} on CPU {lent}: {stats['processes']}")
+
+
+def case_a_thread_keeps_its_cpu_through_moves(ctx):
+    first, last = min(cpus()), max(cpus())
+    if first == last:
+        ctx.skip("one CPU only")
+    script, node = Script(ctx), ctx.stage.node(under=("taskset", "-c", str(first))).address
+    job = Evaluator(script, "--on", node)
+    watch = ("import threading; seen = set(); pinned = threading.Event()\n"
+             f"def watch():\n os.sched_setaffinity(0, [{last}]); libc = ctypes.CDLL(None); pinned.set()\n"
+             " while True: seen.add(libc.sched_getcpu())\n"
+             "threading.Thread(target=watch, daemon=True).start(); pinned.wait()")
+    job.gives(f"exec({watch!r})", None)
+    for place in ["home", node] * 3:
+        script.call("migrate", job.pid, place)
+        job.gives("seen - {%d}, seen.clear(), next(seen for _ in iter(int, 1) if seen)" % last, (set(), None, {last}))
+    script.ends(job.process, 0, given=b"")
+
+
+def case_restartable_sequences_run_only_on_cpus_of_the_affinity(ctx):
+    first, last = min(cpus()), max(cpus())
+    if first == last:
+        ctx.skip("one CPU only")
+    script, node = Script(ctx), ctx.stage.node(under=("taskset", "-c", str(first))).address
+    job = Evaluator(script, "--on", node)
+    # An abort handler follows this signature.
+    code = ("f = open('code', 'w+b'); f.write(bytes.fromhex('90900fb93d53300553')); f.flush()\n"
+            "m = mmap.mmap(f.fileno(), 0, mmap.MAP_PRIVATE, mmap.PROT_READ | mmap.PROT_EXEC)")
+    job.gives(f"exec({code!r})", None)
+    script.call("migrate", job.pid, node)
+    job.gives(f"os.sched_setaffinity(0, [{last}]), ctypes.CDLL(None).sched_getcpu()", (None, last))
+    script.fails("migrate", job.pid, node, naming="restartable sequences")
+    script.ends(job.process, 0, given=b"")

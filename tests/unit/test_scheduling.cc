@@ -91,7 +91,18 @@ TEST_CASE("a guest whose CPU numbers are folded runs on all CPUs, unless it is p
     CHECK_FALSE(node("0-7", 8).needs_folding());
     CHECK(given(node("0-63", 8), "0-7", true) == cpus("0-63"));
     CHECK(given(node("0-63", 8), "6", true) == cpus("6"));
-    CHECK_FALSE(node("32-63", 4).can_confine());
+    CHECK_FALSE(node("32-63", 4).can_confine(cpus("0-3")));
+}
+
+TEST_CASE("a guest sees no number outside its affinity on a node that lacks some of home's CPUs") {
+    const auto here = node("0-3", 8);
+    CHECK(here.needs_folding());
+    CHECK_FALSE(node("0-3", 8, true).needs_folding());
+    CHECK(here.folds_into_affinity(scheduled("0-7")));
+    CHECK(here.folds_into_affinity(scheduled("1,6")));
+    CHECK_FALSE(here.folds_into_affinity(scheduled("5-6")));
+    CHECK(here.can_confine(cpus("1,6")));
+    CHECK_FALSE(here.can_confine(cpus("5-6")));
 }
 
 TEST_CASE("CPUs of memory nodes that home doesn't have are not used") {

@@ -13,6 +13,7 @@
 #include "remote/files/cache/metadata_cache.h"
 #include "remote/links/home/one_way_calls.h"
 #include "remote/process/records/guest_registry.h"
+#include "remote/process/records/worker_setup.h"
 
 namespace omx {
 namespace {
@@ -240,9 +241,11 @@ bool FileCalls::maps(Thread& t, const GuestCall& call) {
     auto* file = p.descriptors->file(fd);
     // Another thread may put something else at that number before the kernel maps it.
     if (!file || file->type != S_IFREG || !file->offset || p.threads.size() > 1 || !is_current(t, *file)) return false;
-    if (p.folds_cpus && (call.args[2] & PROT_EXEC)) return false;  // CpuNumbering has to see its code.
     if (!is_of_code_or_system(call.args, *file->cached)) return false;
     if (is_in_image(*file) || !is_plain_mapping(call.args, *file->cached) || !has_mappable(*file)) return false;
+    const bool folds_with_code = p.folds_cpus && (call.args[2] & PROT_EXEC);
+    if (folds_with_code && setup_.numbering->needs_real_numbers(file->mappable->get(), call.args[5], call.args[1]))
+        return false;
     if (!descriptor->is_installed) {
         if (!p.listener->install(call.notification, file->mappable->get(), fd)) return false;
         descriptor->is_installed = true;

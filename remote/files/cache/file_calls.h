@@ -11,6 +11,7 @@
 namespace omx {
 
 struct FileCallsDeps {
+    const WorkerSetup& setup_;
     Guests& guests_;
     Contents& contents_;
     OneWayCalls& one_way_;

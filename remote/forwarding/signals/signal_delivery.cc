@@ -579,9 +579,15 @@ void SignalDelivery::on_scheduling(const SchedulingFrame& frame) {
     if (auto restore = restorer_.restore_of(HomePid(frame.tid.value))) {
         auto& threads = restore->image.threads;
         if (!threads.empty()) threads.front().scheduling = frame.scheduling;           // else the image will say it
+    } else if (auto t = guests_.thread(frame.tid)) {
+        follow_scheduling(*t, *setup_.scheduling, frame.scheduling);
+        auto& p = *t->process;
+        const bool runs = p.stage == Process::Stage::running && !p.arrival;
+        if (runs && !p.folds_cpus && !setup_.scheduling->can_confine(t->affinity))
+            source_.bring_home(p, std::string(kNeedsRealCpuNumbers), "");
+    } else if (clones_.is_cloning()) {
+        early_.push_back({HomePid(), [this, frame] { on_scheduling(frame); }});
     }
-    else if (auto t = guests_.thread(frame.tid)) setup_.scheduling->apply(frame.tid, frame.scheduling, t->process->folds_cpus);
-    else if (clones_.is_cloning()) early_.push_back({HomePid(), [this, frame] { on_scheduling(frame); }});
 }
 
 }  // namespace omx

@@ -118,6 +118,7 @@ struct GuestThread {
     bool goes_on_waiting = false;
     std::optional<Sleep> sleep;                  // the last one: it may be over
     ToldCpuTime told_cpu_time;
+    CpuSet affinity;                             // As home has it.
     RseqArea unregistered_rseq;                  // what it believes to have registered: see CpuNumbering
     uint64_t home_cpu_ns = 0;                    // what home's half had used when its clock was last read
     std::optional<rlimit> wanted_limit;          // of its setrlimit or prlimit, while home makes the call

@@ -4,8 +4,10 @@
 #include <sys/syscall.h>
 
 #include <algorithm>
+#include <ranges>
 
 #include "loader/os/task_stat.h"
+#include "loader/restore/restore.h"
 #include "protocol/base/unique_mapping.h"
 
 namespace omx {
@@ -21,6 +23,12 @@ int64_t answer_rseq(GuestThread& t, const RseqArea& area, uint32_t flags) {
     if (flags == 0 && is_known) return -EBUSY;
     if (flags != 0 || known.address || area.size < kLeastRseqBytes || area.address % kLeastRseqBytes) return -EINVAL;
     return keep_rseq_unregistered(t, area) ? 0 : -EFAULT;
+}
+
+uint32_t within(const CpuSet& affinity, uint32_t cpu) {
+    if (affinity.empty() || affinity.contains(cpu)) return cpu;
+    auto allowed = std::views::iota(0U) | std::views::filter([&](uint32_t each) { return affinity.contains(each); });
+    return *std::ranges::next(allowed.begin(), static_cast<ptrdiff_t>(cpu % affinity.size()));
 }
 
 }  // namespace
@@ -67,12 +75,25 @@ std::optional<int64_t> CpuNumbering::answer(GuestThread& t, uint32_t nr, const C
         if (area.signature != kUsualSignature) return std::nullopt;
         return answer_rseq(t, area, static_cast<uint32_t>(args[2]));
     }
-    auto cpu = static_cast<uint32_t>(TaskStat(t.process->pid, t.tid)[TaskStat::last_cpu]) % homes_.cpus;
+    const auto real = static_cast<uint32_t>(TaskStat(t.process->pid, t.tid)[TaskStat::last_cpu]);
+    const auto cpu = within(t.affinity, real % homes_.cpus);
     auto& memory = t.process->memory;
     memory.through(t.tid);
     bool told =
         (!args[0] || write_object(memory, args[0], cpu)) && (!args[1] || write_object(memory, args[1], uint32_t{0}));
     return told ? 0 : -EFAULT;
+}
+
+void follow_scheduling(GuestThread& t, const SchedulingHere& here, const Scheduling& at_home) {
+    auto& p = *t.process;
+    t.affinity = at_home.cpus;
+    here.apply(t.tid, at_home, p.folds_cpus);
+    if (!p.folds_cpus || !p.vdsos.ours.start || here.folds_into_affinity(at_home)) return;
+    // Our vDSO knows no thread's affinity. Without the node's function it makes the system call, which we answer.
+    constexpr uint64_t kNoFunction = 0;
+    const GuestAddr pointer(p.vdsos.ours.start + clock_in_vdso() + offsetof(omx_clock, getcpu));
+    p.memory.through(t.tid);
+    p.memory.write_forced(pointer, object_bytes(kNoFunction));
 }
 
 bool keep_rseq_unregistered(GuestThread& t, RseqArea area) {
