@@ -1,12 +1,22 @@
 """Files that were open before their process moved (docs/internals/delegations.md#files-from-before-a-move)."""
 import json
 import pathlib
+import re
 
 from context import read_line, wait_until
 from delegations import Guest, let_age, users_file
 from interface import Script
+from policy_rules import ask
 
 RECORDS = b"".join(b"%07d\n" % number for number in range(20_000))
+# For each line of its input it reads so many records from the descriptor in argv[1], and prints the last.
+TAKES_RECORDS = """
+import ctypes, os, sys
+ctypes.CDLL(None).prctl(0x59616d61, ctypes.c_long(-1))  # PR_SET_PTRACER_ANY
+if "hidden" in sys.argv:
+    ctypes.CDLL(None).prctl(4, 0)
+for line in sys.stdin:
+    print([int(os.read(int(sys.argv[1]), 8)) for _ in range(int(line))][-1], flush=True)"""
 # A child shares the offset in a way that argv[1] names. It begins to read only after its parent has read for a while.
 SHARES = """
 import ctypes, os, select, socket, sys, threading
@@ -137,3 +147,29 @@ def case_an_offset_that_another_process_shares_stays_at_home(ctx):
         read_line(job.stdout.fileno(), ctx.stage.timeout_s)
         script.call("migrate", job.pid, node)
         script.ends(job, 0, out=r"\A20000 True\n\Z", given=b"\n")
+
+
+def reads_at_home(pid):
+    return int(re.search(r"syscr: (\d+)", pathlib.Path(f"/proc/{pid}/io").read_text())[1])
+
+
+def case_an_offset_from_outside_the_job_stays_at_home(ctx):
+    """The other reader has a session of its own and is non-dumpable, so only root could find its descriptor."""
+    let_age(path := users_file(ctx, "records", RECORDS), 0.05)
+    script = Script(ctx)
+    first, second = ctx.stage.node().address, ctx.stage.node(under=("env",)).address
+    for way in "run", "second supervisor", "attach":
+        with open(path, "rb") as file:
+            words, passed = ["/usr/bin/python3", "-Sc", TAKES_RECORDS, str(file.fileno())], [file.fileno()]
+            outsider = ctx.start(["setsid", *words, "hidden"], pass_fds=passed)
+            under = [] if way == "attach" else [ctx.stage.omxsup, "run", "--on", first, "--"]
+            job = ctx.start([*under, *words], pass_fds=passed)
+        taken = [ask(ctx, each, "1") for each in (outsider, job)]
+        if way != "run":
+            script.call("migrate", job.pid, second)
+        before = reads_at_home(job.pid)
+        taken += [ask(ctx, each, "100") for each in (job, outsider, job, outsider)]
+        ctx.expect(reads_at_home(job.pid) - before >= 200, f"{way}: the node has read ahead")
+        ctx.expect(taken == ["0", "1", "101", "201", "301", "401"], f"{way}: the turns end with the records {taken}")
+        script.ends(outsider, 0, given=b"")
+        script.ends(job, 0, given=b"")

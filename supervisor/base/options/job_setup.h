@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "loader/procfs/maps.h"
 #include "protocol/wire/frames.h"
 #include "protocol/base/unique_fd.h"
 #include "supervisor/base/options/group_setup.h"
@@ -30,6 +31,7 @@ struct HeldProcess {
     bool was_in_job = false;         // it stays in this one even if it can't leave
     std::vector<CpuFeatures> cpu_suspects{};  // As its former supervisor has learnt them.
     QueueStanding in_queue{};
+    bool is_restored = false;  // Its files have been opened anew for it.
 };
 
 // Sent to a supervisor, it lets go of all who are at home.
@@ -62,6 +64,7 @@ struct JobSetup : JobOptions {
     bool is_trial = false, is_only_for_save = false;
     SaveSchedule saves;
     UniqueFd save_claim;  // Only the leader has it.
+    std::vector<FileId> inherited_files;  // See inherited_files.h.
 };
 
 }  // namespace omx

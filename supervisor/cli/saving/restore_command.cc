@@ -105,7 +105,8 @@ Result<std::vector<HeldProcess>> take_parked(const SavedJob& job, const JobInit&
                                          .steering = steering,
                                          .was_in_job = true,
                                          .in_queue = static_cast<QueueStanding>(std::min(
-                                             process.queue_standing, std::to_underlying(QueueStanding::waiting)))});
+                                             process.queue_standing, std::to_underlying(QueueStanding::waiting))),
+                                         .is_restored = true});
         for (size_t i = 0; i < image.threads.size(); i++) {
             auto tid = held.threads.emplace_back(init.outer_id(image.threads[i].tid.value));
             held.remote_cpu.report(held.pid, tid, process.threads[i].cpu);

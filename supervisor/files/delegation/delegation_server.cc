@@ -87,6 +87,13 @@ UniqueFd DelegationServer::borrow(FileHolder holder) {
     return is_served ? UniqueFd() : std::move(copy);
 }
 
+// No search can find all holders of such a file.
+UniqueFd DelegationServer::borrow_unless_inherited(FileHolder holder) {
+    auto copy = borrow(holder);
+    const auto file = copy ? cached_id_of(copy.get()) : std::nullopt;
+    return file && !std::ranges::binary_search(setup_.inherited_files, *file) ? std::move(copy) : UniqueFd();
+}
+
 UniqueFd DelegationServer::borrow_for_late_writes(HomePid pid, int number) {
     auto copy = borrow({pid, number});
     struct stat file{};
@@ -440,7 +447,7 @@ bool DelegationServer::apply(const WantHolders& want) {
     const auto* t = table_.thread(want.tid);
     if (!t) return true;
     const FileHolder holder{t->process->pid, want.fd};
-    auto copy = borrow(holder);
+    auto copy = borrow_unless_inherited(holder);
     struct stat file{};
     if (!copy || fstat(copy.get(), &file) < 0) return true;
     if (S_ISFIFO(file.st_mode) && setup_.node_features.has(Feature::local_pipes)) {
@@ -478,7 +485,7 @@ void DelegationServer::confine_unshared_files() {
         std::ranges::sort(numbers, {}, [wanted = want.fd](int number) { return std::pair(number < wanted, number); });
         numbers.resize(std::min(numbers.size(), std::max<size_t>(1, kMostCopies / wants.size())));
         for (int number : numbers)
-            if (auto copy = borrow({pid, number}); copy && is_confinable(copy.get()))
+            if (auto copy = borrow_unless_inherited({pid, number}); copy && is_confinable(copy.get()))
                 files.add({{pid, number}, std::move(copy)});
     }
     for (const auto& [holder, copy] : std::move(files).search()) {

@@ -68,6 +68,7 @@ private:
     [[nodiscard]] bool may_delegate_to(const DeputyProcess&) const;
     [[nodiscard]] bool has_settled_descriptors(HomePid) const;
     UniqueFd borrow(FileHolder);
+    UniqueFd borrow_unless_inherited(FileHolder);
     void send(const delegation::FromHome&);
     Bytes due_recalls();
     void recall(delegation::Id);

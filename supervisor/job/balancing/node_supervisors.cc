@@ -25,7 +25,8 @@ Result<SupervisorId> NodeSupervisors::start(const NodeSpec& node, bool is_listed
                       .settings = served_settings_snapshot(),
                       .identity = setup_.identity,
                       .saves = setup_.saves,
-                      .clocks = job_clocks()};
+                      .clocks = job_clocks(),
+                      .inherited_files = setup_.inherited_files};
     order.options.rules = policy_.rules();
     order.options.allows_richer_cpus |= node.allows_richer_cpus;
     order.node.trusts_other_users |= trusts_other_users();

@@ -30,6 +30,7 @@ struct MemberOrder {
     JobIdentity identity;
     SaveSchedule saves;
     JobClocks clocks;
+    std::vector<FileId> inherited_files;
 };
 
 class NodeSupervisors {

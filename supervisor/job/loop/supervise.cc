@@ -28,6 +28,7 @@
 #include "supervisor/base/slow_io/served_settings.h"
 #include "supervisor/links/node/greeting.h"
 #include "supervisor/links/node/node_channel.h"
+#include "supervisor/process/open_files/inherited_files.h"
 
 namespace omx {
 
@@ -136,7 +137,8 @@ void become_supervisor(const std::vector<UniqueFd*>& kept) {
 
 // The first supervisor of a job has a `hold`, and a command waits for its word. Any other has a leader.
 // After a failure `d` must stay open until the exit: the command uses the same heap as soon as the word's pipe ends.
-void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, GroupSetup group, Descriptors& d, HomePid starter) {
+void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, GroupSetup group, Descriptors& d, HomePid starter,
+               std::vector<FileId> inherited_files = {}) {
     bool is_waited_for = hold != nullptr;
     job_clocks() = o.clocks;
     auto tell = [&](const std::string& sentence, bool is_nodes_fault = false) {
@@ -186,6 +188,7 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
     // Last, because from here on our end is the original's: EXITKILL would keep it from telling why we failed.
     auto held = is_waited_for ? hold(node->features) : std::vector<HeldProcess>();
     if (!held) return tell(held.error().what);
+    if (is_waited_for) inherited_files = find_inherited_files(starter, *held);
     auto command = held->empty() ? starter : held->front().pid;
     JobSetup setup{.held = std::move(*held),
                    .node_name = node->host,
@@ -214,7 +217,8 @@ void supervise(const RunOptions& o, const NodeSpec& spec, const TakeHold& hold, 
                    .is_trial = o.is_trial,
                    .is_only_for_save = o.is_only_for_save,
                    .saves = o.saves,
-                   .save_claim = std::move(d.save_claim)};
+                   .save_claim = std::move(d.save_claim),
+                   .inherited_files = std::move(inherited_files)};
     setup.options() = o;
     Job job(std::move(setup), std::move(group), **loop, link);
     if (is_waited_for && write(d.word_write.get(), "+", 1) != 1) return;         // nobody waits for it any more
@@ -334,7 +338,7 @@ int member_main() {
     o.saves = order->saves, o.clocks = order->clocks;
     o.rules.steering.is_wide = order->is_wide;
     o.rules.steering.recover = order->recover;
-    supervise(o, order->node, {}, std::move(group), d, order->command);
+    supervise(o, order->node, {}, std::move(group), d, order->command, order->inherited_files);
     await_own_outputs();
     return 0;
 }

@@ -51,7 +51,7 @@ std::optional<uint64_t> descriptors_in_transit(HomePid pid, const HolderScan::De
     return count;
 }
 
-// An attached process may have children that nobody traces.
+// A child that runs a setuid program is not traced.
 void add_descendants(HomePid pid, std::set<HomePid>& all) {
     for (const auto child : children_of(pid))
         if (all.insert(child).second) add_descendants(child, all);
