@@ -3,9 +3,9 @@ from .jobs import FIRST, NODES, step
 
 
 class Disturbances:
-    def __init__(self, chance, place, recover, container):
-        self.chance, self.place, self.recover, self.container = chance, place, recover, container
-        self.may_restore, self.has_restored = True, False
+    def __init__(self, chance, place, recover):
+        self.chance, self.place, self.recover = chance, place, recover
+        self.may_restore = True
 
     def departure(self, name=FIRST):
         return step(f"move {self.chance.choice(NODES)} {name}")
@@ -18,9 +18,7 @@ class Disturbances:
         chance, node = self.chance, self.chance.choice(NODES)
         leave = step(f"leave {node} {name}")
         if chance.random() < 0.08:
-            event = chance.choice(["save", "restore at-once" if self.may_restore else "save"])
-            self.has_restored |= event != "save"
-            return [leave, step(event)]
+            return [leave, step(chance.choice(["save", "restore at-once" if self.may_restore else "save"]))]
         ways = [[self.departure(name)], [self.departure(name)], [step(f"move {node}")],
                 [leave, step(f"move home {name}")], [step(f"move home {name}"), self.departure(name)]]
         if self.recover != "off":

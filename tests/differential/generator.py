@@ -69,7 +69,7 @@ class Generator:
         # The guest signals the outsider, which has no pid in a container with its own pids.
         if seed % 6 == 1 and self.container in (None, "mounts"):
             self.prelude += busy_polls(random.Random(f"polls {seed}"))
-        self.prelude[:0] = subject_steps(seed, self.file_system, self.recover, self.container)
+        self.prelude[:0] = subject_steps(seed, self.file_system, self.recover)
         self.trials = trials_of(seed, self.file_system, self.recover)
         self.saving = random.Random(f"saves {seed}")
         self.threads = self.chance.randint(1, THREADS)

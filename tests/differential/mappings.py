@@ -47,11 +47,6 @@ class Mappings:
         slot, access = view.number, "b" if view.is_writable else "r"
         flags = access if view.sharing == "shared" else "r"
         closes = view.has_flock or self.chance.random() < 0.5
-        needs_lease = flags == "b" or (view.sharing == "shared" and self.disturbances.place in PLACES_THAT_HIDE_CHANGES)
-        # With its own pids, a process rightly stays at home once the descriptor of such a mapping is closed.
-        if needs_lease:
-            closes = closes and not (self.disturbances.container or self.disturbances.has_restored)
-            self.disturbances.may_restore &= not closes
         # An overlay copies a file at its first change, and older mappings natively keep showing the original.
         return [*[do(OUTSIDER, f"write {view.path} a 0 w", "sleep 25")] * view.file_changes,
                 do(FIRST, f"open {slot} {view.path} {flags}", *[f"lock {slot} flock read"] * view.has_flock,

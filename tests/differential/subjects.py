@@ -70,10 +70,10 @@ def subjects_of(seed, place, recover):
     return [subject for subject, is_wanted in wanted.items() if is_wanted]
 
 
-def subject_steps(seed, place, recover, container):
+def subject_steps(seed, place, recover):
     steps = []
     for subject in subjects_of(seed, place, recover):
         title = subject.__name__.replace("_", " ")
-        steps += subject(Disturbances(random.Random(f"{title} {seed}"), place, recover, container))
+        steps += subject(Disturbances(random.Random(f"{title} {seed}"), place, recover))
         steps += [step(f"compared {title}"), step("restart")]
     return steps
