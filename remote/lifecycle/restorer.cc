@@ -59,7 +59,7 @@ void Restorer::on_image(const ImageFrame& frame) {
     bool waits = t && t->process->pid == r.pid && t->call.is_pending() && !t->call.current().notification;
     if (r.is_exec ? !waits : is_here(r.pid)) {
         // A guest that was killed while its deputy exec'ed: its end has been or will be told.
-        if (r.is_exec) return;
+        if (r.is_exec) return decline_files(frame.image);
         return session_.link_ended({fmt::format("home sent a second image for {}", r.pid.value), EPROTO});
     }
     if (r.is_exec) {
@@ -75,6 +75,30 @@ bool Restorer::is_here(HomePid pid) {
     return p && !p->awaited;
 }
 
+void Restorer::decline_files(View encoded) {
+    auto image = Image::decode(encoded);
+    if (!image) return;
+    for (const auto& file : image->files)
+        if (file.handle) contents_.not_wanted(file);
+}
+
+// Returns the image as this node's CPU needs it.
+Result<Image> Restorer::admit(const Restore& r) {
+    auto image = OMX_VALUE(Image::decode(View(r.body)));
+    if (image.threads[0].tid.value != image.pid.value || (image.threads.size() > 1 && !r.arrives))
+        return fail("a new program has one thread");
+    const auto* p = guests_.process(r.pid);
+    if (p && p->container.at_home != image.inner)
+        return fail("its pid is still that of a process in another pid namespace");
+    OMX_TRY(setup_.cpu.convert_arriving(image));
+    if (!r.arrives) return image;
+    if (setup_.tasks.is_closed()) return fail(std::string(kClosed));
+    if (!setup_.tasks.allows(guests_.thread_count(), image.threads.size() - (p ? 1 : 0)))
+        return fail(std::string(kTooManyProcesses));
+    OMX_TRY(check_limits(image.limits, own_hard_limits()));
+    return image;
+}
+
 void Restorer::take_in(std::unique_ptr<Restore> restore) {
     auto& r = *restore;
     if (auto p = guests_.process(r.pid)) {
@@ -82,17 +106,11 @@ void Restorer::take_in(std::unique_ptr<Restore> restore) {
         if (p->rooms) p->rooms->stop_preparing();
     }
     restores_[r.pid] = std::move(restore);
-    auto image = Image::decode(View(r.body));
-    if (!image) return image_failed(r.pid, image.error().what);
-    if (image->threads[0].tid.value != image->pid.value || (image->threads.size() > 1 && !r.arrives))
-        return image_failed(r.pid, "a new program has one thread");
-    if (auto p = guests_.process(r.pid); p && p->container.at_home != image->inner)
-        return image_failed(r.pid, "its pid is still that of a process in another pid namespace");
-    if (auto fits = setup_.cpu.convert_arriving(*image); !fits) return image_failed(r.pid, fits.error().what);
-    if (r.arrives && setup_.tasks.is_closed()) return image_failed(r.pid, std::string(kClosed));
-    if (r.arrives && !setup_.tasks.allows(guests_.thread_count(), image->threads.size() - (guests_.process(r.pid) ? 1 : 0)))
-        return image_failed(r.pid, std::string(kTooManyProcesses));
-    if (auto fits = check_limits(image->limits, own_hard_limits()); r.arrives && !fits) return image_failed(r.pid, fits.error().what);
+    auto image = admit(r);
+    if (!image) {
+        decline_files(View(r.body));
+        return image_failed(r.pid, image.error().what);
+    }
     r.image = std::move(*image);
     r.files.resize(r.image.files.size());
     r.missing = r.files.size();

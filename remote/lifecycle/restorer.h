@@ -48,6 +48,8 @@ public:
     void join(GuestRegistry&);
     void on_image(const ImageFrame&);
     void take_in(std::unique_ptr<Restore>);
+    // For an image that will not be restored. Home keeps its files open until it hears of them.
+    void decline_files(View image);
     void start_waiting_stubs();
     // False: it is worth trying again in a moment.
     bool make_room_for(HomePid, InnerPid);
@@ -67,6 +69,7 @@ public:
     void queue_for_ids(HomePid pid) { stubs_waiting_.push_back(pid); }
 
 private:
+    Result<Image> admit(const Restore&);
     std::vector<SharedFd> shared_files_of(const Image&) const;
     Result<SharedFd> arriving_memory(const FileKey&);
     void open_lazily(Restore&);

@@ -85,11 +85,16 @@ void MigrationDestination::take_early_expects() {
 }
 
 void MigrationDestination::forget_early_expect(HomePid pid) {
+    for (const auto& early : expected_early_) {
+        if (early.pid != pid) continue;
+        for (const auto& file : early.files) contents_.not_wanted(file);
+    }
     std::erase_if(expected_early_, [&](auto& early) { return early.pid == pid; });
 }
 
 void MigrationDestination::on_arrival(const ArrivalFrame& frame) {
-    if (auto p = guests_.process(frame.pid); p && p->killed && p->image_error) return;     // home is about to hear of that
+    if (auto p = guests_.process(frame.pid); p && p->killed && p->image_error)
+        return restorer_.decline_files(frame.image);  // Home is about to hear of that error.
     if (restorer_.restore_of(frame.pid) || restorer_.is_here(frame.pid))
         return session_.link_ended({fmt::format("home sent {}, which is here", frame.pid.value), EPROTO});
     auto restore = std::make_unique<Restore>();
@@ -97,9 +102,16 @@ void MigrationDestination::on_arrival(const ArrivalFrame& frame) {
     restore->arrives = true, restore->monotonic = frame.monotonic;
     restore->body.assign(frame.image.begin(), frame.image.end());
     restore->in_place = frame.in_place;
-    if (!frame.in_place.empty() && !has_rooms_for(frame.pid, frame.in_place)) return refuse_awaited(frame.pid);
-    for (auto& [key, grant] : frame.shared)
-        if (auto file = shared_copies_.take(key, grant); !file) return restorer_.image_failed(frame.pid, file.error().what);
+    if (!frame.in_place.empty() && !has_rooms_for(frame.pid, frame.in_place)) {
+        restorer_.decline_files(frame.image);
+        return refuse_awaited(frame.pid);
+    }
+    for (auto& [key, grant] : frame.shared) {
+        auto file = shared_copies_.take(key, grant);
+        if (file) continue;
+        restorer_.decline_files(frame.image);
+        return restorer_.image_failed(frame.pid, file.error().what);
+    }
     restorer_.take_in(std::move(restore));
 }
 

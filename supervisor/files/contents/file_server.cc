@@ -46,6 +46,18 @@ Result<FileKey> FileServer::register_file(HomePid pid, UniqueFd file) {
     return key;
 }
 
+Result<FileKey> FileServer::register_for_image(HomePid pid, UniqueFd file) {
+    auto key = OMX_VALUE(register_file(pid, std::move(file)));
+    unsent_[pid].push_back(key.handle);
+    return key;
+}
+
+void FileServer::release_unsent(HomePid pid) {
+    auto unsent = unsent_.extract(pid);
+    if (!unsent) return;
+    for (auto handle : unsent.mapped()) release_file(handle);
+}
+
 void FileServer::note_writer(int file) { kept_.watch_private_mappings(file); }
 
 // See kept_files.h.
@@ -91,9 +103,13 @@ bool is_steady(int file) {
 }
 
 void FileServer::join(MigrationRegistry& registry) {
-    auto resume = [this](Process& p, Resumption) { lookups_.forget(p.pid); };
-    // At an exec they are the new program's already.
+    auto resume = [this](Process& p, Resumption how) {
+        lookups_.forget(p.pid);
+        if (how == Resumption::stayed_home) release_unsent(p.pid);
+    };
     auto forget = [this](Process& p, ProgramEnd end) {
+        release_unsent(p.pid);
+        // At an exec they are the new program's already.
         if (end != ProgramEnd::exec) lookups_.forget(p.pid);
     };
     registry.add({.resume = resume, .forget = forget});

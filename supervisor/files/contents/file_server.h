@@ -36,7 +36,12 @@ public:
     FileServer(const FileServerDeps& deps, uint64_t most_files) : FileServerDeps(deps), most_files_(most_files) {}
 
     void join(MigrationRegistry&);
+    // The node must be sent the key at once, because only its file_done releases the handle.
     Result<FileKey> register_file(HomePid, UniqueFd);
+    // The handle is released again if the process ends, or stays, before its image is sent.
+    Result<FileKey> register_for_image(HomePid, UniqueFd);
+    void note_image_sent(HomePid pid) { unsent_.erase(pid); }
+    void release_unsent(HomePid);
     FileLookups& lookups() { return lookups_; }
     // `file` is open on a file that some process can write. For a served one it has O_PATH.
     void note_writer(int file);
@@ -55,6 +60,7 @@ private:
     uint64_t most_files_;
 
     std::unordered_map<uint64_t, NamedFile> files_;  // By handle.
+    std::unordered_map<HomePid, std::vector<uint64_t>> unsent_;  // The handles in each image that the node lacks.
     uint64_t next_file_ = 1;
     FileLookups lookups_;
 };

@@ -96,6 +96,7 @@ Status DeputyMappings::send_arrival(Process& p, View image) {
     for (size_t i = 0; i < d.shared.size(); i++)
         arrival.shared.push_back(shared_.grant(*d.shared[i], d.capture.common[i].writable));
     link_.send(FrameType::arrival, 0, arrival);
+    file_server_.note_image_sent(p.pid);
     p.has_stub = false;
     for (auto& f : d.shared) SharedFiles::granted(*f);
     return {};

@@ -210,7 +210,7 @@ private:
     SupervisorDeaths deaths_{{setup_, loop_, group_, table_, report_, losses_}};
     Termination termination_{{setup_, link_, control_, stats_, shared_, table_, registry_, injector_,
         report_, session_, old_copies_, requests_, protections_, signals_, detacher_, outgoing_, restorer_, recovery_,
-        losses_},
+        losses_, file_server_},
         {.revoke_delegations = std::bind_front(&DelegationServer::revoke, &delegations_),
          .on_guest_ended = std::bind_front(&UsageWatch::on_exit, &usage_)}};
     DeferredStops deferred_stops_{{table_, kept_, file_server_.lookups(), policy_, mpi_},

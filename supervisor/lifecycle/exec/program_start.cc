@@ -139,6 +139,7 @@ Judgement ProgramStart::judge(Process& p, const std::string& program, bool was_a
 }
 
 void ProgramStart::stay_home(Process& p, Judgement why, bool is_at_call_end) {
+    file_server_.release_unsent(p.pid);
     if (is_at_call_end || injector_.reach_call_stop(HomeTid(p.pid.value))) detacher_.stay_home(p, std::move(why));
 }
 
@@ -244,7 +245,7 @@ Result<Image> ProgramStart::dump(Process& p, bool is_exec) {
     if (!session_.is_up() && !is_exec) return fail("the link is gone");
     if (!is_exec) OMX_TRY(p.ids.may_leave());
     OMX_TRY(p.ids.may_go_to(setup_.node_features));
-    auto registrar = [&](UniqueFd file, auto&) { return file_server_.register_file(p.pid, std::move(file)); };
+    auto registrar = [&](UniqueFd file, auto&) { return file_server_.register_for_image(p.pid, std::move(file)); };
     auto image = OMX_VALUE(capture_exec(p.pid, registrar, file_server_.lookups().found_for(p.pid)));
     OMX_TRY(p.ids.add_to(image));
     OMX_TRY(leave_room_for_deputy(image.regions));
@@ -260,10 +261,9 @@ Result<Image> ProgramStart::dump(Process& p, bool is_exec) {
 void ProgramStart::send_image(const Image& image, ImageFrame frame) {
     const Bytes body = to_bytes(image);
     frame.image = View(body);
-    if (old_copies_.has_old_copy(frame.pid))
-        old_copies_.keep_late_image(frame);
-    else
-        link_.send(FrameType::image, 0, frame);
+    if (old_copies_.has_old_copy(frame.pid)) return old_copies_.keep_late_image(frame);
+    link_.send(FrameType::image, 0, frame);
+    file_server_.note_image_sent(frame.pid);
 }
 
 }  // namespace omx

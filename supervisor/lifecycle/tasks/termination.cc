@@ -15,6 +15,7 @@
 #include "supervisor/base/options/reasons.h"
 #include "supervisor/base/options/run_options.h"
 #include "supervisor/base/slow_io/job_outputs.h"
+#include "supervisor/files/contents/file_server.h"
 #include "supervisor/forwarding/signals/fatal_signals.h"
 #include "supervisor/forwarding/signals/forced_exit.h"
 #include "supervisor/forwarding/signals/signal_router.h"
@@ -142,7 +143,10 @@ void Termination::on_gone(const GoneFrame& gone) {
     if (old_copies_.forget_old_copy(gone.pid)) {
         auto late = old_copies_.take_late_image(gone.pid);
         bool to_end = late && p && p->state.is_kill_sent();  // before the node has seen its next program
-        if (late && !to_end) link_.send(FrameType::image, 0, View(*late));
+        if (late && !to_end) {
+            link_.send(FrameType::image, 0, View(*late));
+            file_server_.note_image_sent(gone.pid);
+        }
         if (p && p->departure) outgoing_.have_expected(*p);  // it wants to be there once more
         if (p) restorer_.go_back(*p);
         if (!to_end) return;

@@ -29,6 +29,7 @@ struct TerminationDeps {
     ThreadRestorer& restorer_;
     Recovery& recovery_;
     Losses& losses_;
+    FileServer& file_server_;
 };
 
 class Termination : TerminationDeps, DeputyNames {

@@ -94,7 +94,7 @@ Status RelayTarget::on_source_frame(Arrival& arrival, const Frame& frame) {
 Result<FileKey> RelayTarget::register_file(HomePid pid, const RelayedFile& relayed) {
     int file = relayed.file->get();
     UniqueFd copy(fcntl(file, F_DUPFD_CLOEXEC, STDERR_FILENO + 1));
-    auto key = copy ? file_server_.register_file(pid, std::move(copy)) : fail_errno("a file that it maps");
+    auto key = copy ? file_server_.register_for_image(pid, std::move(copy)) : fail_errno("a file that it maps");
     if (key && relayed.watch == KeptFiles::Watch::shared) kept_.watch({pid, 0}, *key, file);
     // A served file is watched from the start, and a writer would outdate its copy at once.
     if (key && relayed.watch == KeptFiles::Watch::written && !ServedFile::behind(file)) file_server_.note_writer(file);
@@ -114,6 +114,7 @@ Status RelayTarget::pass_expect(Arrival& arrival, View body, const std::vector<R
         if (auto key = relayed.file ? register_file(arrival.pid, relayed) : fail("")) expect.files.push_back(*key);
     arrival.answers_due++;
     link_.send(FrameType::expect, 0, expect);
+    file_server_.note_image_sent(arrival.pid);
     return {};
 }
 
@@ -132,6 +133,7 @@ Status RelayTarget::pass_image(Arrival& arrival, View body, const std::vector<Re
     auto renamed = to_bytes(image);
     frame->image = renamed;
     link_.send(FrameType::arrival, 0, *frame, kInOrder);
+    file_server_.note_image_sent(arrival.pid);
     arrival.stage = Arrival::Stage::restoring;
     arrival.end_will_be_reported = true;
     arrival.answers_due = 0;  // The node stops preparing when it gets the image.
@@ -218,6 +220,7 @@ void RelayTarget::give_up(Arrival& arrival, const std::string& why) {
     channel->link().send(FrameType::image_done, 0,
                          ImageDone{arrival.pid, fmt::format("node {}: {}", setup_.node_name, why)});
     kept_.forget(arrival.pid);
+    file_server_.release_unsent(arrival.pid);
     old_copies_.note_old_copy(arrival.pid);
 }
 

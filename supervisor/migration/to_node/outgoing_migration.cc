@@ -103,9 +103,7 @@ Status OutgoingMigration::take_image(Process& p) {
     d.monotonic = home_clocks(0).monotonic;
     auto moment = when_job_reads(d.monotonic);     // from which the node counts what is left of sleeps
     auto registrar = [&](UniqueFd file, const std::string&) {
-        auto key = file_server_.register_file(p.pid, std::move(file));
-        if (key) d.files.push_back(key->handle);
-        return key;
+        return file_server_.register_for_image(p.pid, std::move(file));
     };
     if (!table_.thread(HomeTid(p.pid.value))) return fail(std::string(kLeaderless));
     auto unanswered = unanswered_questions();
@@ -416,8 +414,6 @@ void OutgoingMigration::stay_here(Process& p, const Reason& why) {
     }
     auto d = p.abort_departure();
     p.why = why.with_prefix(p.state.is_wanted_home() || why.cause == Cause::called_off ? "" : "it can't leave: ");
-    if (d->state.phase() < MigrationPhase::mapping)
-        for (auto handle : d->files) file_server_.release_file(handle);
     // Behind those of its pages that are under way: none of them may be taken for one of its next journey.
     if ((d->state.phase() >= MigrationPhase::mapping || d->has_rooms) && !p.state.is_guest_gone())
         old_copies_.end_what_is_left(p, Link::Priority::bulk);

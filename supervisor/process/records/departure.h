@@ -55,7 +55,6 @@ struct Departure {
     std::vector<HomePid> neighbours;     // who had its memory or its descriptors, too, when it was asked to leave
     std::optional<Reason> given_up;      // why it stays, as soon as its main thread can be asked to go back
     Errands errands;                     // of the main thread
-    std::vector<uint64_t> files;         // that were named for it
     std::vector<SharedFiles::Awaited> shared;  // that the node will have as well, as capture.common
     std::vector<PendingSignal> signals;  // that came meanwhile
     std::optional<PageSource> pages;
