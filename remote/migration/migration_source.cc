@@ -18,6 +18,7 @@
 #include <csignal>
 
 #include "loader/dump/guest_capture.h"
+#include "loader/dump/shared_holes.h"
 #include "loader/image/protection_keys.h"
 #include "loader/image/thread_state.h"
 #include "loader/os/task_status.h"
@@ -453,6 +454,7 @@ Status MigrationSource::ask_the_kernel(Process& p, GuestCapture& capture) {
     OMX_TRY(first.status());
     if (auto brk = first.call(SYS_brk, 0); brk > 0) image.mm.brk = std::max(image.mm.start_brk, static_cast<uint64_t>(brk));
     image.keys = keys_told(first.call_all(asking_for_keys()));
+    if (may_have_holes(image)) take_parts(capture.own, ask_for_holes(first));
     for (auto& s : image.threads) {
         auto thread = injector_for(s.tid, p);
         thread.call_all(asking_about_thread(capture.scratch));

@@ -18,6 +18,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "loader/dump/shared_holes.h"
 #include "loader/image/image_check.h"
 #include "loader/image/region_calls.h"
 #include "loader/os/cpu_usage.h"
@@ -175,6 +176,17 @@ uint32_t locks_future(HomePid pid) {
     if (!maps || code == maps->end() || !(code->traits & trait::locked)) return 0;
     return MCL_FUTURE | (code->traits & trait::locked_on_fault ? MCL_ONFAULT : 0);
 }
+
+// False: it is gone.
+bool leave_out_holes(DeputyInjector& injector, HomeTid lead, HomeCapture& capture) {
+    auto instruction = may_have_holes(capture.image) ? tracee::syscall_instruction_at(capture.vdso) : 0;
+    if (!instruction) return true;
+    BorrowedThread thread(injector, lead, instruction);
+    auto holes = ask_for_holes(thread);
+    if (!thread.stop_where_calls_restart()) return false;
+    take_parts(capture.own, holes);
+    return true;
+}
 }  // namespace
 
 Status OutgoingMigration::set_out(Process& p) {
@@ -194,6 +206,7 @@ Status OutgoingMigration::set_out(Process& p) {
     OMX_TRY(take_image(p));
     OMX_TRY(p.ids.add_to(d.capture.image));
     if (!mappings_.remap_closed_files(p)) return {};               // killed meanwhile
+    if (!leave_out_holes(injector_, HomeTid(p.pid.value), d.capture)) return {};
     p.identity_changed = !has_our_rights(p.pid) || may_have_confined_itself(p.pid, p.steering);
     auto& lead = *table_.thread(HomeTid(p.pid.value));
     p.trap_action.reset();

@@ -9,6 +9,7 @@
 
 #include "loader/dump/capture.h"
 #include "loader/dump/guest_capture.h"
+#include "loader/dump/shared_holes.h"
 
 #include "loader/image/cpu_timers.h"
 #include "loader/image/image_check.h"
@@ -110,26 +111,6 @@ void ask_about_process(CallInjector& lead, Image& image, SavedProcess& saved) {
     auto usage_of = [&](int whom) { return lead.call(SYS_getrusage, whom, lead.scratch()), lead.get<rusage>(); };
     saved.cpu = plus_usage(saved.cpu, usage_of(RUSAGE_SELF), usage_of(RUSAGE_CHILDREN));
     ask_timers(lead, image, saved);
-}
-
-// A page in swap would look like a hole. None comes back from there while the job is frozen.
-Ranges ask_for_holes(CallInjector& lead) {
-    constexpr uint64_t kStep = kPage * kPage, kMostHoles = 1 << 20;
-    Ranges holes;
-    for (const auto& mapping : maps_of(lead.tid())) {
-        if (!is_shared_anonymous(mapping) || mapping.end - mapping.start < kStep) continue;
-        for (auto at = mapping.start; at < mapping.end && holes.size() < kMostHoles; at += kStep) {
-            auto bytes = std::min(kStep, mapping.end - at);
-            if (lead.call(SYS_mincore, at, bytes, lead.scratch()) != 0) break;
-            auto is_resident = lead.get<std::array<uint8_t, kPage>>();
-            for (uint64_t page = 0; page < bytes / kPage; page++)
-                if (!(is_resident.at(page) & 1)) append(holes, {at + page * kPage, at + (page + 1) * kPage});
-        }
-    }
-    if (holes.empty()) return holes;
-    auto totals = read_proc_file(fmt::format("/proc/{}/smaps_rollup", lead.tid().value));
-    bool has_swapped = field_number(totals, "Swap") != 0;
-    return has_swapped || !lead.status() ? Ranges() : holes;
 }
 
 void ask_about_thread(CallInjector& thread, ThreadState& state, SavedThread& saved) {
