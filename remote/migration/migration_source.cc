@@ -17,6 +17,7 @@
 #include <algorithm>
 #include <csignal>
 
+#include "loader/dump/future_locks.h"
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/shared_holes.h"
 #include "loader/image/protection_keys.h"
@@ -359,8 +360,6 @@ Status MigrationSource::send_home(Process& p) {
     if (asks_for_checkpoint(p.homing->reason)) report_handlers(p, image);
     collect_pending(p, image);
     timekeeper_.collect_cpu_timers(p, image);
-    auto locked = [](auto& g) { return g.traits & trait::locked; };     // munlockall, of which nobody tells, ends it
-    if (std::ranges::any_of(image.regions, locked)) image.locks_future = p.locks_future;
     OMX_TRY(ask_the_kernel(p, capture));
     OMX_TRY(setup_.cpu.convert_leaving(image, !asks_for_relay(p.homing->reason)));
     std::vector<AddressRange> in_place;
@@ -454,6 +453,7 @@ Status MigrationSource::ask_the_kernel(Process& p, GuestCapture& capture) {
     OMX_TRY(first.status());
     if (auto brk = first.call(SYS_brk, 0); brk > 0) image.mm.brk = std::max(image.mm.start_brk, static_cast<uint64_t>(brk));
     image.keys = keys_told(first.call_all(asking_for_keys()));
+    if (p.locks_future) image.locks_future = ask_for_future_locks(first, p.locks_future);
     if (may_have_holes(image)) take_parts(capture.own, ask_for_holes(first));
     for (auto& s : image.threads) {
         auto thread = injector_for(s.tid, p);

@@ -193,7 +193,7 @@ struct GuestProcess {
     std::map<int, Handler> handlers;
     CpuAccount cpu;
     CoreLimit core;                              // home's: whether its death is to leave a core there
-    uint32_t locks_future = 0;                   // its last mlockall, if that concerned what will be mapped
+    uint32_t locks_future = 0;                   // The flags of its last mlockall(MCL_FUTURE), which may have ended.
     std::map<int32_t, CpuTimer> cpu_timers;      // by number
     // What timer_getoverrun says of each of its timers; nullopt: what home says, or the timer above.
     std::map<int32_t, std::optional<int>> overruns;

@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "loader/dump/capture.h"
+#include "loader/dump/future_locks.h"
 #include "loader/dump/guest_capture.h"
 #include "loader/dump/shared_holes.h"
 
@@ -133,13 +134,12 @@ Status ask_threads(DeputyInjector& injector, uint64_t instruction, ThreadStops& 
     std::deque<BorrowedThread> threads;
     for (const auto& thread : image.threads) threads.emplace_back(injector, thread.tid, instruction);
     auto& lead = threads.front();
-    auto locked_kib = TaskStatus(lead.tid()).number("VmLck");
     auto page =
         lead.require("mapping a page", SYS_mmap, 0, kPage, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1);
     Status asked = lead.status();
     if (asked) {
         for (auto& thread : threads) thread.use_scratch(static_cast<uint64_t>(page));
-        if (TaskStatus(lead.tid()).number("VmLck") != locked_kib) image.locks_future = MCL_FUTURE;
+        image.locks_future = ask_for_future_locks(lead, 0);
         for (size_t i = 0; i < image.threads.size() && asked; i++) {
             ask_about_thread(threads[i], image.threads[i], saved.threads[i]);
             asked = threads[i].status();
