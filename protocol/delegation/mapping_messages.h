@@ -38,7 +38,12 @@ struct EndWait {
     int32_t tid = 0;
 };
 
-using FromNode = std::variant<Fill, Stores, EndWait>;
+// No guest maps this removed file any more.
+struct Unmapped {
+    uint64_t device = 0, inode = 0;
+};
+
+using FromNode = std::variant<Fill, Stores, EndWait, Unmapped>;
 
 // ---- from home ----
 
@@ -54,6 +59,11 @@ struct Stale {
     int64_t mtime_ns = 0;
 };
 
-using FromHome = std::variant<Filling, Stale>;
+// This file has no name any more, so home wants to hear when no guest maps it.
+struct Removed {
+    uint64_t device = 0, inode = 0;
+};
+
+using FromHome = std::variant<Filling, Stale, Removed>;
 
 }  // namespace omx::mapping

@@ -425,6 +425,11 @@ bool Restorer::is_to_be_mapped(uint64_t handle) {
     });
 }
 
+bool Restorer::is_to_be_mapped(FileId file) {
+    auto is_it = [&](const FileKey& key) { return key.device == file.device && key.inode == file.inode; };
+    return std::ranges::any_of(restores_, [&](auto& r) { return std::ranges::any_of(r.second->image.files, is_it); });
+}
+
 void Restorer::join(GuestRegistry& registry) {
     registry.add({.forget = [this](Process& p, ProgramEnd end) {
         if (end == ProgramEnd::exit) forget_restore(p.pid);

@@ -44,6 +44,7 @@ public:
     explicit Restorer(const RestorerDeps& deps) : RestorerDeps(deps) {}
 
     bool is_to_be_mapped(uint64_t handle);
+    bool is_to_be_mapped(FileId);
     void begin_exec(Thread&);
     void join(GuestRegistry&);
     void on_image(const ImageFrame&);

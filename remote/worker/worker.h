@@ -111,7 +111,7 @@ private:
          .before_answer = std::bind_front(&Journals::before_answer, &journals_)}};
     ProgramStates programs_{guests_, metadata_};
     GuestMappings mappings_{{setup_, loop_, link_, guests_, contents_, lazy_files_, shared_copies_, injector_, session_,
-        delegations_, forwarder_, restorer_, source_}};
+        delegations_, forwarder_, restorer_, source_, clones_}};
     RemoteAccesses remote_accesses_{injector_,
         {.forward = [this](auto& t, auto& args) { masks_.tell_mask(t), forwarder_.forward(t, 0, SYS_futex, args); },
          .bring_home = [this](auto& p, auto& reason) { source_.bring_home(p, reason, "futex"); },

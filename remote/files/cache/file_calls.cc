@@ -253,6 +253,7 @@ bool FileCalls::maps(Thread& t, const GuestCall& call) {
         one_way_.tell_message(cache::NoteMapped{{file->cached->pin, t.tid, fd}, file->cached->facts});
         files_.note_use(*file->cached);
     }
+    t.maps_file = {file->cached->facts.st_dev, file->cached->facts.st_ino};
     one_way_.count_lookups(call.nr);
     p.listener->proceed(call.notification);
     return true;

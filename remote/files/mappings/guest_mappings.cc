@@ -7,6 +7,7 @@
 
 #include "remote/files/delegation/delegations.h"
 #include "remote/forwarding/syscalls/syscall_forwarder.h"
+#include "remote/lifecycle/clone_queue.h"
 #include "remote/lifecycle/restorer.h"
 #include "remote/links/home/home_session.h"
 #include "remote/process/records/worker_setup.h"
@@ -35,6 +36,7 @@ void GuestMappings::finish_mmap(Thread& t, const GuestCall& call, const Reply& r
         if (r.finished()) return map_shared(t, call, key, grant);
     }
     if (!r.finished()) return session_.link_ended({"home's answer to mmap makes no sense", EPROTO});
+    t.maps_file = {key.device, key.inode};
     if (auto file = delegations_.file_to_map(*t.process, static_cast<int>(call.args[4]), key))
         return contents_.not_wanted(key), install_and_proceed(t.tid, call, file);
     if (to_be_mapped_lazily(*t.process, call.args, key)) return map_lazily(t, call, key);
@@ -61,6 +63,35 @@ void GuestMappings::install_and_proceed(HomeTid tid, const GuestCall& call, Resu
     }
     p.installed->insert(number);
     p.listener->proceed(call.notification);
+}
+
+// ---- removed files ----
+
+bool GuestMappings::take(const mapping::Removed& file) {
+    removed_.add({file.device, file.inode});
+    tell_unmapped(nullptr);
+    return true;
+}
+
+// The maps of the known guests do not show such a mapping yet.
+bool GuestMappings::may_be_mapped_soon(FileId file) {
+    if (clones_.kernel_is_cloning() || restorer_.is_to_be_mapped(file)) return true;
+    for (const auto& [pid, p] : guests_.processes())
+        for (pid_t tid : p->threads) {
+            const auto& t = *guests_.thread(HomeTid(tid));
+            const bool awaits_mmap = t.call.is_pending() && t.call.current().nr == SYS_mmap;
+            if (t.maps_file ? *t.maps_file == file : awaits_mmap) return true;
+        }
+    return false;
+}
+
+void GuestMappings::tell_unmapped(Process* caller) {
+    if (removed_.empty()) return;
+    const RemovedFiles::Questions questions{
+        .file_of = std::bind_front(&GuestMappings::file_of, this),
+        .may_be_mapped_soon = std::bind_front(&GuestMappings::may_be_mapped_soon, this)};
+    for (auto [device, inode] : removed_.take_unmapped(guests_, caller, questions))
+        link_.send(FrameType::mapping, 0, to_bytes(mapping::FromNode(mapping::Unmapped{device, inode})));
 }
 
 }  // namespace omx

@@ -4,6 +4,7 @@
 #include <optional>
 
 #include "remote/files/contents/shared_copies.h"
+#include "remote/files/mappings/removed_files.h"
 #include "remote/files/mappings/sync_budget.h"
 #include "remote/process/records/guest.h"
 
@@ -23,6 +24,7 @@ struct GuestMappingsDeps {
     SyscallForwarder& forwarder_;
     Restorer& restorer_;
     MigrationSource& source_;
+    CloneQueue& clones_;
 };
 
 class GuestMappings : GuestMappingsDeps, GuestNames {
@@ -33,7 +35,8 @@ public:
     void finish_mmap(Thread&, const GuestCall&, const Reply&);
     void finish_lock(Thread&, const GuestCall&, const Reply&);
     void tell_shared(uint32_t nr = 0);
-    // The same, and also those to large mappings if this call of the process could reveal them.
+    // The same, and also those to large mappings if this call of the process could reveal them. Home also hears which
+    // removed files the process has unmapped.
     void tell_stores(Process&, uint32_t nr, const CallArgs&);
     void on_messages(View body);
     void look_for_done();
@@ -56,6 +59,9 @@ private:
     bool tell_large();
     bool take(const mapping::Filling& content) { return shared_copies_.on_content(content); }
     bool take(const mapping::Stale&);
+    bool take(const mapping::Removed&);
+    bool may_be_mapped_soon(FileId);
+    void tell_unmapped(Process* caller);
     bool may_be_mapping(const Process&, uint64_t handle);
     void tick_for_shared(unsigned ms);
     void on_shared_tick();
@@ -74,6 +80,7 @@ private:
     Alarm shared_tick_{loop_, [this] { on_shared_tick(); }};  // Polls shared mappings between calls.
     unsigned shared_tick_ms_ = 0, shared_ticks_ = 0;          // Its last period, and how often it has fired.
     SyncBudget sync_budget_;
+    RemovedFiles removed_;
     bool is_too_costly_ = false;  // Guests cannot be sent home in the middle of a call, so the timer does it.
     uint64_t last_wanted_ = 0;
 };

@@ -76,6 +76,7 @@ void GuestMappings::tell_stores(Process& p, uint32_t nr, const CallArgs& args) {
         tick_for_shared(kSoonestMs);
     }
     tell_shared(nr);
+    tell_unmapped(&p);
 }
 
 bool GuestMappings::tell_large() {

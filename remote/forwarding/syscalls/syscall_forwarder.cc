@@ -89,6 +89,7 @@ void SyscallForwarder::on_call(Listener& l, const seccomp_notif& n) {
     t->call_site = n.data.instruction_pointer;
     watch_return_from_rest(*t);
     t->maps_shared = 0;
+    t->maps_file.reset();
     t->transfer.reset();
     t->restart_is_ours = false;
     if (t->made_again.nr != nr || t->made_again.rip + 2 != t->call_site) t->made_again = {};

@@ -72,6 +72,11 @@ size_t ProcessMemory::writable(GuestAddr at, size_t bytes) {
     return reached - at.value;
 }
 
+FileId ProcessMemory::file_at(uint64_t address) {
+    Mapping m{};
+    return mapping_at(address, m) ? FileId{m.device, m.inode} : FileId{};
+}
+
 bool ProcessMemory::is_split(uint64_t at, uint64_t bytes) {
     Mapping first{}, next{};
     return mapping_at(at, first) && bytes > first.end - at && mapping_at(first.end, next) && !first.inode && !next.inode &&

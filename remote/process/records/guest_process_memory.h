@@ -21,6 +21,8 @@ public:
     size_t write(GuestAddr to, View in) override;
     size_t writable(GuestAddr at, size_t bytes) override;
 
+    // The node's file that is mapped at this address, if any.
+    FileId file_at(uint64_t address);
     // Whether these bytes begin in one anonymous mapping and go on in a like one.
     bool is_split(uint64_t at, uint64_t bytes);
 

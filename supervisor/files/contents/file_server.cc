@@ -52,6 +52,16 @@ Result<FileKey> FileServer::register_for_image(HomePid pid, UniqueFd file) {
     return key;
 }
 
+// A report that the file is unmapped has had no effect while this handle was out, so the node is asked again.
+void FileServer::release_file(uint64_t handle) {
+    auto file = files_.extract(handle);
+    if (file) kept_.check_removal(file.mapped().fd.get());
+}
+
+void FileServer::on_unmapped(FileId file) {
+    kept_.forget_unmapped(file, [this](uint64_t handle) { return files_.contains(handle); });
+}
+
 void FileServer::release_unsent(HomePid pid) {
     auto unsent = unsent_.extract(pid);
     if (!unsent) return;

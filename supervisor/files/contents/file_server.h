@@ -50,10 +50,11 @@ public:
     // Counts a read by the node. Null if the handle is unknown.
     const NamedFile* begin_read(uint64_t handle);
     void on_file_done(const FileDone& done) { release_file(done.handle); }
+    void on_unmapped(FileId);
     const auto& named_files() const { return files_; }
     // Shared memory takes its names from the same counter as files.
     uint64_t& next_handle() { return next_file_; }
-    void release_file(uint64_t handle) { files_.erase(handle); }
+    void release_file(uint64_t handle);
     void drop_files() { files_.clear(); }
 
 private:

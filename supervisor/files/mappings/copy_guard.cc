@@ -31,6 +31,8 @@ CopyGuard::CopyGuard(const CopyGuardDeps& deps) : CopyGuardDeps(deps), next_chec
 Bytes CopyGuard::reports() {
     Bytes body;
     kept_.follow_modifications();
+    for (auto [device, inode] : kept_.take_removed())
+        codec::append<mapping::FromHome>(body, mapping::Removed{device, inode});
     for (auto& copy : kept_.copies()) {
         if (!next_check_.is_set()) next_check_.ring_in(std::chrono::seconds(1));
         auto& key = copy.key();

@@ -1,5 +1,5 @@
 // Tells the node, ahead of any other frame, that its copy of a file which guests map is stale. They then
-// come home before they can hear of the change in another way.
+// come home before they can hear of the change in another way. It tells the node of removed files in the same frame.
 #pragma once
 #include "protocol/event/alarm.h"
 #include "protocol/transport/link.h"

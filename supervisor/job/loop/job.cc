@@ -190,8 +190,13 @@ void Job::route(const Frame& f) {
         case FrameType::mapping: {
             Status done;
             auto apply = [&]<class Message>(const Message& message) {
-                if constexpr (std::is_same_v<Message, mapping::EndWait>) return deferred_.end_remote_wait(HomeTid(message.tid)), true;
-                else return (done = large_mappings_.apply(message)).has_value();
+                if constexpr (std::is_same_v<Message, mapping::EndWait>)
+                    deferred_.end_remote_wait(HomeTid(message.tid));
+                else if constexpr (std::is_same_v<Message, mapping::Unmapped>)
+                    file_server_.on_unmapped({message.device, message.inode});
+                else
+                    done = large_mappings_.apply(message);
+                return done.has_value();
             };
             if (codec::for_each<mapping::FromNode>(f.body, apply)) return;
             return session_.link_lost(done ? Error{"the node sent a mapping frame that makes no sense"} : done.error());

@@ -31,13 +31,18 @@ const KeptFiles::Files& KeptFiles::files_of(HomePid pid) const {
     return its == of_.end() ? none : *its->second.files;
 }
 
+static bool is_program_of(HomePid pid, const struct stat& file) {
+    struct stat program{};
+    return (file.st_mode & S_IXUSR) && cached_stat(fmt::format("/proc/{}/exe", pid.value), program) &&
+           program.st_dev == file.st_dev && program.st_ino == file.st_ino;
+}
+
 // The kernel refuses writes to a running program. Libraries and the system's files are replaced, not rewritten.
 static bool may_be_rewritten(HomePid pid, int fd) {
-    struct stat facts{}, program{};
+    struct stat facts{};
     auto path = link_of_descriptor(fd);
     if (!cached_stat(fd, facts) || is_installed(path, facts) || path.ends_with(".so") || path.contains(".so.")) return false;
-    if (!(facts.st_mode & S_IXUSR) || !cached_stat(fmt::format("/proc/{}/exe", pid.value), program)) return true;
-    return program.st_dev != facts.st_dev || program.st_ino != facts.st_ino;
+    return !is_program_of(pid, facts);
 }
 
 std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd) {
@@ -54,7 +59,36 @@ std::weak_ptr<UniqueFd> KeptFiles::keep(HomePid pid, const FileKey& key, int fd)
     }
     keep(pid, key, file);
     if (may_be_rewritten(pid, fd)) watch_for_modifications(key, fd, file->get());
+    watch_removal(pid, file->get());
     return file;
+}
+
+// A program stays mapped as long as it is kept, and an installed file is no temporary one.
+void KeptFiles::watch_removal(HomePid pid, int fd) {
+    struct stat facts{};
+    if (!cached_stat(fd, facts)) return;
+    const FileId id{facts.st_dev, facts.st_ino};
+    if (!modifications_.has(id, ModificationWatch::kAttributes)) {
+        if (is_installed(link_of_descriptor(fd), facts) || is_program_of(pid, facts)) return;
+        if (facts.st_nlink > 0 && !MountView().of_descriptor(fd).is_served)
+            modifications_.add(id, fd, ModificationWatch::kAttributes);
+    }
+    check_removal(fd);
+}
+
+void KeptFiles::check_removal(int fd) {
+    struct stat facts{};
+    if (cached_stat(fd, facts) && facts.st_nlink == 0 && open_.contains({facts.st_dev, facts.st_ino}))
+        removed_.insert({facts.st_dev, facts.st_ino});
+}
+
+void KeptFiles::forget_unmapped(FileId id, const std::function<bool(uint64_t)>& is_on_its_way) {
+    auto is_unmapped = [&](auto& file) {
+        return std::get<FileId>(file.first) == id && !is_on_its_way(file.second.handle);
+    };
+    for (auto& [pid, its] : of_)
+        if (std::ranges::any_of(*its.files, is_unmapped)) std::erase_if(its.own(), is_unmapped);
+    forget_closed();
 }
 
 void KeptFiles::watch_served(HomePid pid, int path) {
@@ -65,21 +99,25 @@ void KeptFiles::watch_served(HomePid pid, int path) {
 // Without a watch, the file is checked before each frame.
 void KeptFiles::watch_for_modifications(const FileKey& key, int fd, int kept) {
     const FileId id{key.device, key.inode};
-    bool is_watched = modifications_.has(id);
+    bool is_watched = modifications_.has(id, ModificationWatch::kWrites);
     if (!is_watched) {
         auto system = file_system_of(fd);
         if (system.stamps == FileSystem::Stamps::immutable) return;
-        is_watched = system.notifies && modifications_.add(id, kept);
+        is_watched = system.notifies && modifications_.add(id, kept, ModificationWatch::kWrites);
     }
     auto now = key_of(fd).value_or(key);
     if (!is_watched || now.bytes != key.bytes || now.mtime_ns != key.mtime_ns) watch_versions_of(id);
 }
 
 void KeptFiles::follow_modifications() {
-    for (auto [id, is_modified] : modifications_.take_events()) {
+    for (auto [id, mask] : modifications_.take_events()) {
+        auto kept = open_.find(id);
+        auto file = kept == open_.end() ? nullptr : kept->second.lock();
+        if (file && (mask & ModificationWatch::kAttributes)) check_removal(file->get());
+        if (mask == ModificationWatch::kAttributes || !modifications_.has(id, ModificationWatch::kWrites)) continue;
         watch_versions_of(id);
         for (auto& copy : copies_)
-            if (is_modified && copy.is_of(id.device, id.inode)) copy.outdate();
+            if ((mask & IN_MODIFY) && copy.is_of(id.device, id.inode)) copy.outdate();
     }
 }
 

@@ -1,13 +1,15 @@
 // The files that processes of the job have mapped on a node, kept open at home: a process that comes home maps them
 // again, whatever has become of their names. Natively a mapping keeps its file alive just so.
 //
-// That one is unmapped only the node's kernel hears. So the node is asked what a process still has, whenever that has mapped some more,
-// and while a big one that has been removed takes up room on its disk, or one that it had mapped shared has changed.
+// Only the node's kernel hears of munmap. So the node is told which of these files have been removed, and reports ahead
+// of any call when no guest maps such a file any more. It is also asked what a process still maps: when that has mapped
+// many more, and for guests that make no calls, while a big file has been removed or a watched one has changed.
 #pragma once
 #include "loader/os/local_files.h"
 #include <functional>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <unordered_map>
 #include <vector>
@@ -46,6 +48,11 @@ public:
     void watch_private_mappings(int fd);
     // A served file raises no event that we could watch, so the attributes that the kernel has cached are checked.
     void watch_served(HomePid, int path);
+    // If the file of this descriptor is kept and has no name, take_removed will return it.
+    void check_removal(int fd);
+    std::set<FileId> take_removed() { return std::exchange(removed_, {}); }
+    // No guest maps it, except perhaps by a handle that `is_on_its_way`.
+    void forget_unmapped(FileId, const std::function<bool(uint64_t)>& is_on_its_way);
     std::vector<WatchedCopy>& copies() { return copies_; }
     bool has_copy(uint64_t device, uint64_t inode) const;
     void outdate_copies_of(int fd);
@@ -92,6 +99,7 @@ private:
     };
     void watch_for_modifications(const FileKey&, int fd, int kept);
     void watch_versions_of(FileId);
+    void watch_removal(HomePid, int fd);
     bool is_stale(const Files::value_type&);
     WatchedCopy* copy_of(const Identity&);
     const Files& files_of(HomePid) const;
@@ -99,6 +107,7 @@ private:
 
     std::unordered_map<HomePid, OfProcess> of_;
     std::map<FileId, std::weak_ptr<UniqueFd>> open_;
+    std::set<FileId> removed_;                 // The node has yet to be told of these.
     std::vector<WatchedCopy> copies_;
     ModificationWatch modifications_;
     std::function<uint64_t(HomePid)> calls_of_;
