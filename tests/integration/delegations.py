@@ -13,6 +13,9 @@ from interface import Script
 from policy_rules import Evaluator, ask
 
 MIB = 1 << 20
+ON_SMALL_DISK = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=20m none "$PWD" && cd "$PWD" && exec "$@"',
+                 "sh"]
+COMES_HOME = "libc.syscall(158, 0x1012, 1)"  # Only home can make this arch_prctl.
 LOG = "import os; f = os.open('log', os.O_WRONLY | os.O_CREAT); [os.write(f, b'line') for _ in range(4000)]"
 IN_THREADS = ("import os, threading; f = os.open('table', 0); g = os.open('log', os.O_WRONLY | os.O_CREAT)\n"
               "def copy():\n for _ in range(1000): os.write(g, os.read(f, 100))\n"
@@ -155,23 +158,45 @@ def case_a_process_at_home_shares_the_guests_offset(ctx):
     guest.has_served("read", 0)
 
 
-def case_a_write_that_fails_late_is_reported(ctx):
+def fail_a_write_late(ctx, last, under=(), mode="remote"):
+    """The guest runs the statement `last` after that write. Returns the job's status and stderr."""
     if os.getuid() != 0:
         ctx.skip("only root can mount a small file system")
-    mount = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=20m none "$PWD" && cd "$PWD" && exec "$@"', "sh"]
     # It reports by closing its output, because after a write home would look at the free space again.
-    program = ("import os; f = os.open('out', os.O_WRONLY | os.O_CREAT); os.close(1); os.read(0, 1)\n"
-               "os.write(f, bytes(9000)); os.statvfs('/')\n")
-    for last in "os.write(f, b'x')", "os.fsync(f)", "os.close(f)", "":
-        words = ctx.stage.words("remote", ["python3", "-Sc", program + last])
-        job = ctx.start([*mount, *as_user(ctx.user), *words], preexec_fn=None)
-        read_line(job.stdout.fileno(), ctx.stage.timeout_s)
-        pathlib.Path(f"/proc/{job.pid}/cwd/hog").write_bytes(bytes(20 * MIB))
-        status, _, err = ctx.end(job, b"\n")
-        ctx.expect(b"/out is incomplete" in err, f"{last}: the supervisor is silent: {err}")
-        ctx.expect((status, b"[Errno 28]" in err) == ((1, True) if last else (125, False)), f"{last}: {status} {err}")
+    program = ("import ctypes, os; libc = ctypes.CDLL(None); f = os.open('out', os.O_WRONLY | os.O_CREAT)\n"
+               "os.close(1); os.read(0, 1); os.write(f, bytes(9000)); os.statvfs('/')\n")
+    words = ctx.stage.words(mode, [*under, "python3", "-Sc", program + last])
+    job = ctx.start([*ON_SMALL_DISK, *as_user(ctx.user), *words], preexec_fn=None)
+    read_line(job.stdout.fileno(), ctx.stage.timeout_s)
+    pathlib.Path(f"/proc/{job.pid}/cwd/hog").write_bytes(bytes(20 * MIB))
+    status, _, err = ctx.end(job, b"\n")
+    ctx.expect(b"/out is incomplete" in err, f"{last}: the supervisor is silent: {err}")
+    return status, err
+
+
+def case_a_job_with_a_write_that_has_failed_late_does_not_succeed(ctx):
+    for last in "", "libc.close(f)", "libc.close(f); os.execvp('true', ['true'])", f"libc.close(f); {COMES_HOME}":
+        status, err = fail_a_write_late(ctx, last)
+        ctx.expect(status == 125, f"{last}: {status} {err}")
+    # The shell has closed its output too, and ignores the writer's status.
+    script = 'exec 3<&0; "$@" <&3 & exec >&-; wait $!; echo "writer: $?" >&2'
+    stays_away = ["sh", "-c", script, "sh"]
+    is_at_home = ["python3", "-c", "import ctypes, os, sys; libc = ctypes.CDLL(None)\n"
+                  "if not os.fork(): os.execvp(sys.argv[1], sys.argv[1:])\n"
+                  f"{COMES_HOME}; os.close(1); print('writer:', os.wait()[1] >> 8, file=sys.stderr)"]
+    for mode, under in ("remote", stays_away), ("remote", is_at_home), ("spread", stays_away):
+        for last, wanted in ("libc.close(f)", b"writer: 125"), ("os.close(f)", b"writer: 1\n"):
+            status, err = fail_a_write_late(ctx, last, under, mode)
+            ctx.expect(status == 125 and wanted in err, f"{mode}, {under[0]}, {last}: {status} {err}")
+
+
+def case_a_write_that_fails_late_is_reported(ctx):
+    for last in "os.write(f, b'x')", "os.fsync(f)", "os.close(f)":
+        status, err = fail_a_write_late(ctx, last)
+        ctx.expect(status == 1 and b"[Errno 28]" in err, f"{last}: {status} {err}")
     fills = ["sh", "-c", "yes | dd of=out bs=4k iflag=fullblock 2>&1 | grep -v copied"]
-    native, away = (ctx.end(ctx.start([*mount, *as_user(ctx.user), *ctx.stage.words(mode, fills)], preexec_fn=None))
+    native, away = (ctx.end(ctx.start([*ON_SMALL_DISK, *as_user(ctx.user), *ctx.stage.words(mode, fills)],
+                                      preexec_fn=None))
                     for mode in ("native", "remote"))
     ctx.expect(away == native, f"a disk that the guest fills alone gives {away}, not {native}")
 

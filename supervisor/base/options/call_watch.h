@@ -12,8 +12,10 @@ struct CallWatch {
     bool forces_exit = false;
     bool delays_exit = false;  // It stays in its exit stop while other processes clean up.
     bool exits_at_next_stop = false;
+    bool forbids_success = false;  // See supervisor/lifecycle/tasks/job_failure.h.
 
-    [[nodiscard]] bool needs_every_call() const { return calls_for_ring > 0 || calls_for_texts > 0 || forces_exit; }
+    [[nodiscard]] bool changes_exit() const { return forces_exit || forbids_success; }
+    [[nodiscard]] bool needs_every_call() const { return calls_for_ring > 0 || calls_for_texts > 0 || changes_exit(); }
     [[nodiscard]] bool is_on() const { return for_usage || needs_every_call(); }
 };
 

@@ -15,6 +15,7 @@ void LateWrites::note_failure(HomePid pid, FileId file, const std::string& path,
     std::erase_if(failures_,
                   [&](auto& each) { return !table_.process(each.pid) || (each.pid == pid && each.file == file); });
     failures_.push_back({pid, file, path, error});
+    hooks_.on_failure(pid);
 }
 
 // A program may repeat a write that has failed and then believe that all is well, so fsync or close says it again.
@@ -91,15 +92,8 @@ bool LateWrites::defers(const Frame& frame) {
         check_.ring_in(std::chrono::milliseconds(50));
         return true;
     }
-    if (gone) on_end(*p, gone->wait_status == 0);
+    if (gone) std::erase_if(failures_, [&](auto& each) { return each.pid == pid; });
     return false;
-}
-
-void LateWrites::on_end(DeputyProcess& p, bool has_succeeded) {
-    if (has_succeeded &&
-        std::ranges::any_of(failures_, [&](auto& each) { return each.pid == p.pid && !each.is_reported; }))
-        p.state.doom({fmt::format("{} exited before it could learn that a write had failed", p.program)});
-    std::erase_if(failures_, [&](auto& each) { return each.pid == p.pid; });
 }
 
 void LateWrites::go_on() {
@@ -107,7 +101,7 @@ void LateWrites::go_on() {
         if (t->call.queued() && !t->process->homecoming) t->process->state.ask(Next::start_queued_call, tid);
     for (const auto& [pid, frame] : std::exchange(deferred_, {}))
         if (const auto* p = table_.process(pid); p && !p->state.is_guest_gone())
-            on_frame_({frame.first, 0, frame.second});
+            hooks_.on_frame({frame.first, 0, frame.second});
 }
 
 void LateWrites::join(MigrationRegistry& registry) {

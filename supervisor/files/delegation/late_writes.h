@@ -11,11 +11,15 @@ namespace omx {
 
 class LateWrites : DeputyNames {
 public:
-    // `on_frame` gets the frames that were deferred.
-    LateWrites(Loop& loop, ProcessTable& table, JobReport& report, std::function<void(const Frame&)> on_frame)
+    struct Hooks {
+        // It gets the frames that were deferred.
+        std::function<void(const Frame&)> on_frame;
+        std::function<void(HomePid writer)> on_failure;
+    };
+    LateWrites(Loop& loop, ProcessTable& table, JobReport& report, Hooks hooks)
         : table_(table),
           report_(report),
-          on_frame_(std::move(on_frame)),
+          hooks_(std::move(hooks)),
           output_(loop, [this] { go_on(); }),
           check_(loop, [this] { go_on(); }) {}
 
@@ -43,13 +47,12 @@ private:
     };
     // Not empty while the process has yet to learn of a failure. Only its calls through this supervisor can report one.
     [[nodiscard]] std::string why_must_stay(HomePid) const;
-    void on_end(DeputyProcess&, bool has_succeeded);
     void go_on();
     [[nodiscard]] bool closes_held_file(const Thread&, const CallHead&) const;
 
     ProcessTable& table_;
     JobReport& report_;
-    std::function<void(const Frame&)> on_frame_;
+    Hooks hooks_;
 
     StreamOutput output_;
     Alarm check_;  // Notices that a process whose frame is deferred has been killed.

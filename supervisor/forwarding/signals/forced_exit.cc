@@ -7,6 +7,7 @@
 #include "loader/tracing/tracee.h"
 #include "protocol/base/kernel_abi.h"
 #include "supervisor/base/options/run_options.h"
+#include "supervisor/process/tracing/deputy_injector.h"
 
 namespace omx {
 namespace {
@@ -20,12 +21,26 @@ bool is_in_exit_group(const DeputyThread& t) {
     return tracee::registers(t.tid, regs) && regs.orig_rax == (is_64_bit(regs) ? SYS_exit_group : kExitGroup32);
 }
 
+void interrupt_threads_at_home(DeputyProcess& p) {
+    for (auto& [tid, t] : p.threads) {
+        if (!t->call.is_at_home() || t->to_stop) continue;
+        t->asleep = asleep(tid);
+        interrupt(*t);
+    }
+}
+
+uint64_t exit_code_of(const DeputyProcess& p, uint64_t wanted) {
+    const bool is_success = static_cast<uint8_t>(wanted) == 0;
+    return p.watch.forces_exit || (p.watch.forbids_success && is_success) ? kExitOurFailure : wanted;
+}
+
 void force_exit_status(const DeputyThread& t) {
     user_regs_struct regs{};
     if (!tracee::registers(t.tid, regs)) return;
     const auto nr = regs.orig_rax;
     if (is_64_bit(regs) ? nr != SYS_exit && nr != SYS_exit_group : nr != kExit32 && nr != kExitGroup32) return;
-    (is_64_bit(regs) ? regs.rdi : regs.rbx) = kExitOurFailure;
+    auto& code = is_64_bit(regs) ? regs.rdi : regs.rbx;
+    code = exit_code_of(*t.process, code);
     tracee::set_registers(t.tid, regs);
 }
 

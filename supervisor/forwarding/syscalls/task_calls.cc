@@ -6,8 +6,8 @@
 
 #include "protocol/syscalls/judges.h"
 #include "supervisor/base/options/job_setup.h"
-#include "supervisor/base/options/run_options.h"
 #include "supervisor/base/os/spare_descriptors.h"
+#include "supervisor/forwarding/signals/forced_exit.h"
 #include "supervisor/forwarding/syscalls/syscall_server.h"
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/process/records/process_table.h"
@@ -69,8 +69,7 @@ void SyscallServer::start_thread_exit(Thread& t, const CallHead& head, const Cal
     t.call.begin(call_without_buffers(head, from));
     t.exit_expected = true;
     auto tid = t.tid;
-    const uint64_t status = t.process->watch.forces_exit ? kExitOurFailure : head.args[0];
-    injector_.post(t, {op(SYS_exit, {status})}, true);
+    injector_.post(t, {op(SYS_exit, {exit_code_of(*t.process, head.args[0])})}, true);
     see_it_end(tid);
 }
 

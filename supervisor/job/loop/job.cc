@@ -30,7 +30,7 @@ Job::Job(JobSetup setup, GroupSetup group, Loop& loop, Link& link) : setup_(std:
     enlist(registry_, incoming_, outgoing_, deferred_, detacher_, relay_, signals_, procfs_, mappings_, late_writes_,
            metadata_, file_server_, kept_, shared_, old_copies_, scheduling_, programs_,
            usage_, dispatcher_, stays_, recovery_, checkpointer_, planner_, first_checkpoints_, protections_,
-           one_way_failures_, return_trips_, balancing_, role_, inherited_, deaths_, exposures_);
+           one_way_failures_, return_trips_, balancing_, role_, inherited_, deaths_, exposures_, failure_);
     stats_.node = session_.is_up() ? setup_.node_name : "home";
     stats_.where_defaulted = setup_.where_defaulted;
     sigset_t ours;                               // who starts us may send one as soon as he hears of us

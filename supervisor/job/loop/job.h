@@ -35,6 +35,7 @@
 #include "supervisor/lifecycle/detach/detacher.h"
 #include "supervisor/lifecycle/exec/exec_placement.h"
 #include "supervisor/lifecycle/exec/libuv_rings.h"
+#include "supervisor/lifecycle/tasks/job_failure.h"
 #include "supervisor/lifecycle/tasks/lifecycle.h"
 #include "supervisor/lifecycle/tasks/losses.h"
 #include "supervisor/lifecycle/tasks/supervisor_deaths.h"
@@ -163,7 +164,13 @@ private:
     ProcQueries proc_queries_{{loop_, link_, group_, table_, session_, procfs_}};
     LibuvUsers libuv_users_;
     UsageWatch usage_{{loop_, link_, group_, table_, injector_, session_, procfs_, proc_queries_}};
-    LateWrites late_writes_{loop_, table_, report_, std::bind_front(&Job::on_frame, this)};
+    JobFailure failure_{setup_, table_};
+    LateWrites late_writes_{loop_, table_, report_,
+        {.on_frame = std::bind_front(&Job::on_frame, this),
+         .on_failure = [this](HomePid writer) {
+             failure_.on_failed_write(writer);
+             group_.ask_all(Notice::write_has_failed);
+         }}};
     DelegationServer delegations_{{setup_, loop_, link_, stats_, shared_, kept_, late_writes_.output(), table_, session_,
         late_writes_},
         {.finish_one_way_calls = [this] { syscalls_.see_to_told(); },

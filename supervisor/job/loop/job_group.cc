@@ -39,6 +39,10 @@ std::optional<bool> Job::on_urgent_message(const GroupMessage& message) {
         return std::ranges::all_of(table_.threads(), [](const auto& each) { return each.second->call.has_ended(); });
     if (*notice == Notice::flush_stays) return stays_.flush(), true;
     if (*notice == Notice::write_summary) return stays_.write(), true;
+    if (*notice == Notice::write_has_failed) {
+        failure_.on_notice();
+        return true;
+    }
     if (*notice != Notice::idle) report_.write_stats(*notice == Notice::write_stats);
     return true;
 }

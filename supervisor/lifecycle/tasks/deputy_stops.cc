@@ -81,7 +81,7 @@ void DeputyStops::on_stop(HomeTid tid, int status) {
     if (in_blob && is_int3(info) && lifecycle_.on_blob_trap(*t)) return;
     if (in_blob && waits_for_its_guest(*t, info)) return;
     if (signal == tracee::kSyscallStop) {
-        if (t->process->watch.forces_exit) force_exit_status(*t);
+        if (t->process->watch.changes_exit()) force_exit_status(*t);
         if (t->process->watch.calls_for_ring) refuse_libuvs_ring(*t);
         if ((t->process->is_watched() || t->process->tripwires) && usage_.on_call_stop(*t)) return;
         if (t->process->fresh) return detacher_.on_first_call(*t->process);

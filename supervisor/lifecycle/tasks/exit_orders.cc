@@ -2,26 +2,14 @@
 #include <sys/wait.h>
 
 #include "supervisor/base/options/run_options.h"
+#include "supervisor/forwarding/signals/forced_exit.h"
 #include "supervisor/lifecycle/tasks/losses.h"
 #include "supervisor/lifecycle/tasks/termination.h"
 #include "supervisor/links/node/node_session.h"
 #include "supervisor/links/node/old_copies.h"
 #include "supervisor/process/records/process_table.h"
-#include "supervisor/process/tracing/deputy_injector.h"
 
 namespace omx {
-namespace {
-
-// A thread is traced at its system calls only from its next stop on.
-void interrupt_threads_at_home(DeputyProcess& p) {
-    for (auto& [tid, t] : p.threads) {
-        if (!t->call.is_at_home() || t->to_stop) continue;
-        t->asleep = asleep(tid);
-        interrupt(*t);
-    }
-}
-
-}  // namespace
 
 bool Termination::force_exit(HomePid pid) {
     auto* p = table_.process(pid);

@@ -131,6 +131,7 @@ enum class Notice : uint8_t {
     write_stats_so_far,  // The command exits, and other processes go on.
     flush_stays,         // The command exits, and --summary is about to count.
     write_summary,       // To the leader, if the command has exited under another supervisor.
+    write_has_failed,    // It had already returned, so the command must not exit with 0.
 };
 
 struct Answer {
