@@ -69,10 +69,10 @@ Status check_contents(const Image& i) {
 // XSTATE as ptrace gives it: the legacy area, the header, and whole 8-byte words behind.
 bool good_xstate(const Bytes& x) { return x.empty() || (x.size() >= 576 && x.size() <= 16384 && x.size() % 8 == 0); }
 
+// The instruction and stack pointers may be anything, as in the vsyscall page or after a wild jump.
 Status check_thread(const ThreadState& t) {
     if (t.tid.value <= 0) return fail("image: bad thread number");
     auto where = [&](std::string_view what) { return fail(fmt::format("image: thread {}: {}", t.tid.value, what)); };
-    if (!user_address(t.regs.rip) || !user_address(t.regs.rsp)) return where("registers point outside user memory");
     if (!zero_or_user(t.regs.fs_base) || !zero_or_user(t.regs.gs_base)) return where("bad segment base");
     if (!good_xstate(t.xstate)) return where("bad size of the extended state");
     for (uint64_t a : {t.altstack_sp, t.robust_list, t.clear_child_tid, t.rseq, t.sleep_rest})
