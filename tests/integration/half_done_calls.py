@@ -214,8 +214,7 @@ def case_half_done_calls_end_on_the_node_as_they_do_natively(ctx):
 def case_half_done_calls_end_back_at_home_as_they_do_natively(ctx):
     program = built(ctx, TRANSFERS, "-pthread")
     for step in b"s", b"x":
-        # With --stats a process stays traced at home.
-        process, _ = started(ctx, ctx.stage.words("remote", [program, *CALLS], ["--stats=stats"]))
+        process, _ = started(ctx, ctx.stage.words("remote", [program, *CALLS]))
         for place in "home", "testnode", "home":
             wait_until_blocked(ctx, process.pid)
             ask(ctx, "migrate", process.pid, place)

@@ -48,12 +48,11 @@ def case_programs_that_raise_privileges(ctx):
 
 
 def case_programs_raise_privileges_after_an_ordered_return(ctx):
-    """With --stats the process stays traced at home."""
     if os.getuid() != 0:
         ctx.skip("only root can make setuid programs")
     native = {path: ctx.run([path])[1] for path in raised_copies(ctx).values()}
     script = Script(ctx)
-    job = Evaluator(script, "--stats=stats", "--on", script.node("alpha").address)
+    job = Evaluator(script, "--on", script.node("alpha").address)
     script.call("migrate", job.pid, "home")
     for path, output in native.items():
         job.gives(f"__import__('subprocess').run({path!r}, stdout=-1).stdout", output)

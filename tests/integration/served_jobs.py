@@ -40,9 +40,9 @@ class Site:
             self.nodes[name] = self.script.node(name, *join, *options, env=own)
             join = ["--join", self.nodes["alpha"].address]
         await_true(lambda: all(name in self.script.call("nodes")[0] for name in self.nodes), "the nodes to meet")
-        # Nothing moves by itself, and with --stats a process that comes home stays traced.
-        self.balanced = ["--lock", "--stats=/dev/null"]
-        self.on_node = ["--on", self.nodes[NODE].address, "--stats=/dev/null"]
+        # Nothing moves by itself.
+        self.balanced = ["--lock"]
+        self.on_node = ["--on", self.nodes[NODE].address]
 
     def compare(self, scenario, options, **how):
         """`options` are those of `omxsup run`. Without any, the job is started by no supervisor."""
