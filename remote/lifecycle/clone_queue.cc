@@ -16,6 +16,7 @@
 
 #include "loader/os/task_status.h"
 #include "protocol/base/masks.h"
+#include "protocol/syscalls/clone_probe.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/reasons.h"
 #include "remote/checkpoints/families/families.h"
@@ -146,8 +147,11 @@ void CloneQueue::start_next_clone() {
 void CloneQueue::on_clone_reply(Thread& t, const Reply& reply) {
     if (!clone_ || clone_->caller != t.tid) return session_.link_ended({"home answered a clone that nobody asked for", EPROTO});
     if (reply.head.restart || reply.head.result <= 0) {
+        const auto probe = clone_probe(clone_->flags);
+        const bool is_held_up = reply.head.restart && reply.head.result == kCloneIsHeldUp.result;
         clone_.reset();
-        if (reply.head.restart) injector_.rerun_held_call(t);
+        if (is_held_up && !t.process->homing) forwarder_.forward(t, 0, SYS_clone, probe);
+        else if (reply.head.restart) injector_.rerun_held_call(t);
         else injector_.skip_held_call(t, reply.head.result);
         return clone_over();
     }

@@ -9,6 +9,7 @@
 
 #include <csignal>
 
+#include "protocol/syscalls/clone_probe.h"
 #include "protocol/wire/reasons.h"
 #include "remote/base/debug.h"
 #include "remote/files/mappings/remote_accesses.h"
@@ -95,6 +96,7 @@ void GuestStops::on_trace_stop(Thread& t) {
 
 // What home said to a call that is held in a stop.
 void GuestStops::held_reply(Thread& t, const GuestCall& call, const Reply& reply) {
+    if (is_clone_probe(call.nr, call.args)) return injector_.rerun_held_call(t);
     if (call.nr == SYS_clone) return clones_.on_clone_reply(t, reply);
     if (call.nr == SYS_futex) return remote_accesses_.on_reply(t, call, reply);
     if (call.before_handler) return masks_.on_next_signal(t, reply);

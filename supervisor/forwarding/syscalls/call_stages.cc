@@ -16,6 +16,7 @@
 #include "protocol/base/clocks.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/recorder/precondition.h"
+#include "protocol/syscalls/clone_probe.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal_sizes.h"
 #include "supervisor/base/counters/stats.h"
@@ -125,6 +126,7 @@ void SyscallServer::start_call(IncomingCall& call) {
                                         &SyscallServer::free_kept_memory, &SyscallServer::guard_checkpoint,
                                         &SyscallServer::run_special_call, &SyscallServer::serve_proc_file};
     OMX_EXPECT(call.thread.call.is_idle() && !call.thread.call.has_guest_call(), call.head.tid.value);
+    if (is_clone_probe(call.head.nr, call.head.args)) return carry_out(call, verdict::AnswerNow{kRestartCall});
     count_call(call);
     if (pass_through(kStages, call)) carry_out(call, run_in_deputy(call));
 }
@@ -234,6 +236,8 @@ CallVerdict SyscallServer::wait_for_deputy(IncomingCall& call) {
     failures_.queue_placeholders(t);
     if (!takes_one_way_calls_along(t, head.nr)) see_to_told(t);
     const bool is_held_up = t.process->undo || late_writes_.holds_up(t, body) || is_behind_slow_calls(t, head.nr);
+    if (head.nr == SYS_clone && !is_clone_probe(head.nr, head.args) && (is_held_up || t.told.may_wait()))
+        return verdict::AnswerNow{kCloneIsHeldUp};
     switch (t.call.admission(head.nr, is_held_up)) {
         case DeputyCall::Admission::start:
             return verdict::Pass{};
