@@ -90,8 +90,10 @@ void GuestStops::on_trace_stop(Thread& t) {
     if (remote_accesses_.on_held_call(t)) return;
     if (nr == SYS_rt_sigreturn) return signals_.on_sigreturn(t);
     if (nr == SYS_execve || nr == SYS_execveat) return restorer_.request_exec(t);
-    if (auto row = find_row(nr); row && !row->stopped_when.empty()) return timekeeper_.begin_timed_call(t);
-    clones_.request_clone(t);
+    if (auto row = find_row(nr); !row || row->stopped_when.empty()) return clones_.request_clone(t);
+    if (timekeeper_.begin_timed_call(t)) return;
+    note_held_wait(t);
+    forwarder_.go_home_for(t, 0, nr, call_arguments(t.at_stop), kTooManyTimedWaits);
 }
 
 // What home said to a call that is held in a stop.

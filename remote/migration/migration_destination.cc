@@ -144,6 +144,13 @@ void MigrationDestination::make_threads(Process& p) {
     if (!write_thread(leader.tid, threads.front())) return restorer_.image_failed(p.pid, "its registers can't be set on this node");
     for (auto& s : threads)
         if (s.rseq && p.folds_cpus) keep_rseq_unregistered(*guests_.thread(s.tid), {s.rseq, s.rseq_size, s.rseq_signature});
+    // A sleep without a deadline would begin again. These are only reserved, until the process goes on.
+    for (const auto& s : threads) {
+        if (!s.sleep_ns) continue;
+        auto& deadline = guests_.thread(s.tid)->lent_moment;
+        deadline = clocks_.lend({});
+        if (!deadline) return restorer_.image_failed(p.pid, std::string(kTooManyTimedWaits));
+    }
     be_first_to_die(p.pid, false);
     p.arrival->is_complete = true;
     link_.send(FrameType::image_done, 0, ImageDone{p.pid, ""});
@@ -202,6 +209,7 @@ void MigrationDestination::on_go_on(const KillFrame& frame) {
     std::vector<Thread*> awake;
     for (auto& s : arrival->threads) {
         auto t = guests_.thread(s.tid);
+        if (t) t->lent_moment.reset();
         if (!t || sleeps_on(*t, s, arrival->monotonic)) continue;
         t->made_again = {s.regs.rip, s.regs.rax, s.interrupted};
         t->more_signals = s.more_signals;

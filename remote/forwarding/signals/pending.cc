@@ -34,6 +34,9 @@ uint64_t blocked_here(const GuestThread& t) {
     return sent & t.mask;
 }
 
+// Other one-way calls stop earlier, so they cannot use up the room that a call needs to find its signal.
+bool may_hand_back(const GuestThread& t) { return t.told < kMostTold / 8 * 7; }
+
 }  // namespace
 
 // ---- one by one ----
@@ -83,7 +86,7 @@ uint64_t signals_missed_by(const GuestThread& t, uint32_t nr, const CallArgs& ar
 // True: its call begins anew behind that.
 bool hands_back_first(GuestThread& t, const GuestCall& call) {
     auto wanted = signals_missed_by(t, call.nr, call.args);
-    if (!wanted || !t.may_run_ahead()) return false;
+    if (!wanted || !may_hand_back(t)) return false;
     t.to_hand_back = wanted;
     interrupt(t);
     t.process->listener->answer(call.notification, -abi::kErestartNoIntr);
@@ -93,7 +96,7 @@ bool hands_back_first(GuestThread& t, const GuestCall& call) {
 // Its next program may stay at home. True: the exec begins anew behind that.
 bool hands_back_before_exec(GuestThread& t) {
     auto wanted = blocked_here(t) & ~bit(SIGTRAP);
-    t.to_hand_back = wanted && t.may_run_ahead() ? wanted & TaskStatus(t.tid).pending() : 0;
+    t.to_hand_back = wanted && may_hand_back(t) ? wanted & TaskStatus(t.tid).pending() : 0;
     if (t.to_hand_back) interrupt(t);
     return t.to_hand_back != 0;
 }
@@ -112,7 +115,7 @@ bool SignalMasks::hands_back(Thread& t, int status) {
     if (siginfo_t info{}; !is_event && !is_at_call && tracee::signal_info(t.tid, info)) {
         real_siginfo(p, info.si_code == SI_TKILL ? t.tid : HomeTid(), info);
         link_.send(FrameType::signal, 0, SignalFrame{p.pid, t.tid, info});
-        if (t.told++; !t.may_run_ahead()) tracee::set_signal_mask(t.tid, ~uint64_t{0});
+        if (t.told++; !may_hand_back(t)) tracee::set_signal_mask(t.tid, ~uint64_t{0});
         tracee::request(PTRACE_SYSCALL, t.tid);
         return true;
     }

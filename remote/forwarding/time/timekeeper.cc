@@ -51,7 +51,7 @@ std::optional<Wait> rewrite(user_regs_struct& r) {
 }  // namespace
 
 // Held before its wait. What makes no sense goes on as it is: the kernel says so.
-void Timekeeper::begin_timed_call(Thread& t) {
+bool Timekeeper::begin_timed_call(Thread& t) {
     auto& p = *t.process;
     auto regs = t.at_stop;
     auto wait = rewrite(regs);
@@ -60,13 +60,17 @@ void Timekeeper::begin_timed_call(Thread& t) {
     uint64_t at = wait ? regs.*wait->until : 0;
     bool has_moment = at && p.clocks && read_object(p.memory, at, until);
     auto moment = has_moment ? for_this_kernel(t, wait->clock, until) : std::nullopt;
-    if (!moment) return p.frozen ? injector_.rerun_held_call(t) : injector_.resume(t);
+    if (!moment) {
+        p.frozen ? injector_.rerun_held_call(t) : injector_.resume(t);
+        return true;
+    }
     auto lent = clocks_.lend(*moment);
-    if (!lent) return injector_.rerun_held_call(t);                    // hundreds wait so: it tries again
+    if (!lent) return false;
     regs.*wait->until = p.clocks + lent->offset();
-    if (!tracee::set_registers(t.tid, regs)) return;
+    if (!tracee::set_registers(t.tid, regs)) return true;
     t.lent_moment = std::move(lent);
     injector_.resume(t, {PTRACE_SYSCALL, 0});                          // to its end
+    return true;
 }
 
 // Who was asked home as such a wait was held makes it there. For the program it waits already, and an alarm that rings while

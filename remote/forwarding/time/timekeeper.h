@@ -9,6 +9,8 @@
 
 namespace omx {
 
+constexpr std::string_view kTooManyTimedWaits = "too many of the job's threads on this node are in timed waits";
+
 struct TimekeeperDeps {
     Loop& loop_;
     Link& link_;
@@ -26,7 +28,8 @@ public:
     Timekeeper(const TimekeeperDeps& deps, Hooks hooks) : TimekeeperDeps(deps), hooks_(std::move(hooks)) {}
 
     void join(GuestRegistry&);
-    void begin_timed_call(Thread&);
+    // False if the table of deadlines is full. The thread is still held then.
+    [[nodiscard]] bool begin_timed_call(Thread&);
     void timed_call_over(Thread&);
     void correct_time_left(Thread&, const CallArgs&);
     std::optional<int64_t> told_time(Thread&, uint32_t nr, const CallArgs&);

@@ -84,7 +84,7 @@ CallVerdict SyscallServer::run_in_deputy(IncomingCall& incoming) {
     if (meets_address_limit(incoming))
         std::ranges::move(hooks_.before_address_limit(*t.process), std::back_inserter(ops));
     if (t.told.waiting.size() + ops.size() + 1 + active.arena->after.size() > OMX_MAX_OPS)
-        return verdict::AnswerNow{{.result = -ENOMEM}};
+        return verdict::SendHome{"too many of its buffers end at inaccessible memory"};
     auto done = take_told(t);
     ops.insert(ops.begin(), done.begin(), done.end());
     active.guest_op = static_cast<unsigned>(ops.size());
