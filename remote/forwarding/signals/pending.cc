@@ -112,7 +112,8 @@ void begin_handing_back(GuestThread& t, uint64_t wanted) {
 bool SignalMasks::hands_back(Thread& t, int status) {
     auto& p = *t.process;
     bool is_event = status >> 16, is_at_call = WSTOPSIG(status) == (SIGTRAP | 0x80);
-    if (siginfo_t info{}; !is_event && !is_at_call && tracee::signal_info(t.tid, info)) {
+    const bool is_pause = WSTOPSIG(status) == SIGSTOP;  // Somebody on the node has sent it.
+    if (siginfo_t info{}; !is_event && !is_at_call && !is_pause && tracee::signal_info(t.tid, info)) {
         real_siginfo(p, info.si_code == SI_TKILL ? t.tid : HomeTid(), info);
         link_.send(FrameType::signal, 0, SignalFrame{p.pid, t.tid, info});
         if (t.told++; !may_hand_back(t)) tracee::set_signal_mask(t.tid, ~uint64_t{0});

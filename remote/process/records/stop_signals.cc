@@ -20,11 +20,21 @@ bool is_stop_signal(int signal) {
     return sigismember(&set, signal) == 1;
 }
 
-bool is_for_node_only(const GuestProcess& guest, const siginfo_t& info) {
-    if (!is_stop_signal(info.si_signo) && info.si_signo != SIGCONT) return false;
+static bool is_from_node(const GuestProcess& guest, const siginfo_t& info) {
     bool is_from_process = info.si_code == SI_USER || info.si_code == SI_TKILL || info.si_code == SI_QUEUE;
     auto is_same = [&](auto& from_home) { return from_home.info.si_signo == info.si_signo; };
     return is_from_process && info.si_pid == 0 && std::ranges::none_of(guest.signals, is_same);
+}
+
+bool is_for_node_only(const GuestProcess& guest, const siginfo_t& info) {
+    return (is_stop_signal(info.si_signo) || info.si_signo == SIGCONT) && is_from_node(guest, info);
+}
+
+// Home never sends SIGSTOP, and sends the other three only if they have a handler.
+bool is_pause_by_node(const GuestProcess& guest, const siginfo_t& info) {
+    const int signal = info.si_signo;
+    const bool may_stop = signal == SIGTSTP || signal == SIGTTIN || signal == SIGTTOU;
+    return signal == SIGSTOP || (may_stop && !guest.handlers.contains(signal) && is_from_node(guest, info));
 }
 
 StopSignalWatch::StopSignalWatch(Loop& loop, Loop::Handler handler) : loop_(loop) {

@@ -21,6 +21,10 @@ bool is_stop_signal(int signal);
 // namespace. Such a signal is withheld from the program, unless one from home may have merged with it.
 bool is_for_node_only(const GuestProcess&, const siginfo_t&);
 
+// Whether somebody on the node wants to pause the guest. The SIGCONT will reach only this copy of the process, so the
+// signal must not travel with it.
+bool is_pause_by_node(const GuestProcess&, const siginfo_t&);
+
 // Blocks the stop signals for good, and calls the handler when one arrives.
 class StopSignalWatch {
 public:
