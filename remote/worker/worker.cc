@@ -10,6 +10,7 @@
 
 #include "loader/os/scheduling.h"
 #include "protocol/transport/pass_socket.h"
+#include "protocol/wire/fatal_signal.h"
 #include "protocol/wire/frame_type.h"
 
 namespace omx {
@@ -89,7 +90,9 @@ void Worker::on_frame(const Frame& f) {
         case FrameType::reply: return forwarder_.on_reply(f.id, f.body);
         case FrameType::image: return dispatch(f, restorer_, &Restorer::on_image);
         case FrameType::mask: return dispatch(f, masks_, &SignalMasks::on_more_signals);
-        case FrameType::signal: return dispatch(f, signals_, &SignalDelivery::on_signal);
+        case FrameType::signal:
+            if (f.id == kFatalSignal) return dispatch(f, signals_, &SignalDelivery::on_fatal_signal);
+            return dispatch(f, signals_, &SignalDelivery::on_signal);
         case FrameType::kill:
             if (f.id == kKillOldCopy) return dispatch(f, source_, &MigrationSource::on_kill_old_copy);
             return dispatch(f, signals_, &SignalDelivery::on_kill);

@@ -141,6 +141,25 @@ void SignalDelivery::on_signal(const SignalFrame& from_home) {
     for (auto& [tid, call, progress] : delegations_.take_interruptible_calls(p->pid)) interrupt_call(*guests_.thread(tid), call, abi::kErestartSys);
 }
 
+// If the guest blocks the signal, it becomes pending like any other. Otherwise the guest is killed, because a traced
+// thread would take the signal only when its present wait is over, which may be never.
+void SignalDelivery::on_fatal_signal(const SignalFrame& frame) {
+    auto* p = guests_.process(frame.pid);
+    if (!p || p->killed || p->arrival || p->stage != Process::Stage::running) return on_signal(frame);
+    const int signal = frame.info.si_signo;
+    const auto takes_it = [&](pid_t tid) {
+        const auto& t = *guests_.thread(HomeTid(tid));
+        const bool is_meant = frame.info.si_code != SI_TKILL || t.tid == frame.tid;
+        return is_meant && !t.exiting && !(t.mask & bit(signal));
+    };
+    // A new action may be on its way home.
+    const TaskStatus status(p->pid);
+    const bool has_action = (status.mask("SigCgt") | status.mask("SigIgn")) & bit(signal);
+    if (has_action || std::ranges::none_of(p->threads, takes_it)) return on_signal(frame);
+    p->dies_of = signal;
+    kill_guest(*p);
+}
+
 namespace {
 // `caller`: of an exec that home has confirmed, if any. It has the leader's number once it has executed the stub.
 GuestThread* thread_in_exec(Guests& guests, const GuestProcess& p, HomeTid caller) {

@@ -34,6 +34,7 @@ public:
 
     void wait_again(Thread&);
     void on_signal(const SignalFrame&);
+    void on_fatal_signal(const SignalFrame&);
     void take_over_signals(Process&, HomeTid ended);
     void on_kill(const KillFrame&);
     void on_freeze(const FreezeFrame&);

@@ -1,7 +1,9 @@
 #include "supervisor/files/delegation/late_writes.h"
 
 #include <sys/syscall.h>
+#include <sys/wait.h>
 
+#include "protocol/base/masks.h"
 #include "remote/files/delegation/descriptor_use.h"
 #include "supervisor/links/node/job_report.h"
 #include "supervisor/process/records/migration_registry.h"
@@ -76,6 +78,12 @@ bool LateWrites::holds_up(const Thread& t, View body) const {
     return file && output_.holds(*file);
 }
 
+// Natively such a signal would have ended the write. A fault could only have come after it, and SIGKILL is the node's.
+static bool was_ended_by_another(int wait_status) {
+    const uint64_t others = bit(SIGSEGV) | bit(SIGBUS) | bit(SIGFPE) | bit(SIGILL) | bit(SIGTRAP) | bit(SIGKILL);
+    return WIFSIGNALED(wait_status) && WTERMSIG(wait_status) < NSIG && !(others & bit(WTERMSIG(wait_status)));
+}
+
 bool LateWrites::defers(const Frame& frame) {
     // A malformed frame is left to the router, which ends the link.
     auto gone = frame.type == FrameType::gone ? from_bytes<GoneFrame>(frame.body) : std::nullopt;
@@ -87,7 +95,8 @@ bool LateWrites::defers(const Frame& frame) {
     auto* p = table_.process(pid);
     deferred_.erase(pid);
     if (!p || !p->state.is_remote() || p->state.is_kill_sent()) return false;
-    if (frame.type != FrameType::lost && output_.holds([&](auto author) { return author.pid == pid; })) {
+    const bool waits_for_output = leave || (gone && !was_ended_by_another(gone->wait_status));
+    if (waits_for_output && output_.holds([&](auto author) { return author.pid == pid; })) {
         deferred_[pid] = {frame.type, {frame.body.begin(), frame.body.end()}};
         check_.ring_in(std::chrono::milliseconds(50));
         return true;

@@ -1,5 +1,6 @@
 #include "supervisor/forwarding/signals/fatal_signals.h"
 
+#include "loader/os/task_status.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/masks.h"
@@ -18,6 +19,22 @@ bool may_leave_core(DeputyProcess& p, int signal) {
     auto core = limits ? core_limit(*limits) : std::unexpected(limits.error());
     if (core && core->allows()) p.state.on_core_signal_sent();
     return p.state.is_core_signal_sent();
+}
+
+static bool guest_runs_its_program(const DeputyProcess& p) {
+    const auto& state = p.state;
+    const bool is_starting = p.unborn_of.value || p.undone_by.value || state.is_in_exec() || state.is_held_at_exec();
+    const bool is_ending = state.is_ending() || state.is_kill_sent() || state.has_outdated_guest();
+    return state.has_guest() && !is_starting && !is_ending;
+}
+
+bool guest_may_block(DeputyThread& t, int signal) {
+    auto& p = *t.process;
+    const bool waits_for_reply = t.call.has_guest_call() && !t.call.active()->made_again;
+    if (waits_for_reply || t.interrupted || p.departure || !TaskStatus(p.pid).mask("SigCgt")) return false;
+    if (!p.homecoming || !p.homecoming->image) return guest_runs_its_program(p);
+    const auto* state = p.homecoming->state_of(t.tid);
+    return state && state->blocked & bit(signal);
 }
 
 void leave_no_core(const DeputyProcess& p) {

@@ -7,6 +7,8 @@ namespace omx {
 // If so, the signal goes to the guest, which comes home to dump core. Later signals follow it, so as not to overtake
 // it.
 bool may_leave_core(DeputyProcess&, int signal);
+// Whether the guest may block the signal although its deputy does not. A handler's mask comes home only with a call.
+bool guest_may_block(DeputyThread&, int signal);
 // For a deputy that is held at a fatal signal. Its core would not be the program's.
 void leave_no_core(const DeputyProcess&);
 // True if the signal waits until the other threads have left the parasite code.

@@ -16,6 +16,7 @@
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
+#include "protocol/wire/fatal_signal.h"
 #include "supervisor/base/slow_io/parcel.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/checkpoints/guard/protections.h"
@@ -139,7 +140,17 @@ bool is_to_end_or_stop(const DeputyThread& t) {
     return pending_signal(t, Disposition::fatal) || pending_signal(t, Disposition::stops);
 }
 
+int SignalRouter::fatal_signal_in_flight(Process& p) const {
+    const auto sent = fatal_signals_in_flight_.find(p.pid);
+    if (sent != fatal_signals_in_flight_.end()) return sent->second;
+    if (!p.homecoming) return 0;
+    for (const auto& waiting : p.homecoming->signals)
+        if (disposition(p, waiting.info.si_signo) == Disposition::fatal) return waiting.info.si_signo;
+    return 0;
+}
+
 int SignalRouter::signal_that_ends(Process& p) {
+    if (const int signal = fatal_signal_in_flight(p)) return signal;
     // Its deputy stands behind an exec, where it takes no signal.
     if (auto t = table_.thread(HomeTid(p.pid.value)); t && p.state.is_held_at_exec()) return pending_signal(*t, Disposition::fatal);
     auto sent = core_signals_.find(p.pid);
@@ -255,6 +266,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         return;
     }
     if (meaning == Disposition::fatal && defers_timer_thread_signal(t, info)) return;
+    uint64_t frame_id = 0;
     switch (meaning) {
         case Disposition::ignored:
             wait_on(t, signal);
@@ -267,6 +279,11 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
             if (session_.is_up() && may_leave_core(p, signal)) {  // it is as deadly there
                 std::erase_if(core_signals_, [this](auto& each) { return !table_.process(each.first); });
                 core_signals_[p.pid] = signal;
+                session_.silence().expect_answer();
+                break;
+            }
+            if (session_.is_up() && guest_may_block(t, signal)) {
+                frame_id = kFatalSignal;
                 session_.silence().expect_answer();
                 break;
             }
@@ -287,7 +304,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         Link::Together together(link_);
         auto mask = block_those_behind(t, info);
         if (mask && session_.is_up()) link_.send(FrameType::mask, 0, MaskFrame{tid, *mask});
-        deliver_to_guest(t, info);
+        deliver_to_guest(t, info, frame_id);
         if (auto aside = t.call.aside(); aside && !waits_for_child(aside->call.nr, aside->call.guest, info))
             syscalls_.reply(t, {-EINTR, aside->restart});
         if (!returns_with_child(t, info)) {
@@ -322,15 +339,16 @@ bool handled_signal_waits(const DeputyThread& t) {
 }
 
 // Ahead of the reply of the call it interrupts, because the link is ordered.
-void SignalRouter::deliver_to_guest(Thread& t, const siginfo_t& info) {
+void SignalRouter::deliver_to_guest(Thread& t, const siginfo_t& info, uint64_t frame_id) {
     t.interrupted_wait.forget();                   // the handler ends that wait
     protections_.retain(*t.process, t.tid, info);
     if (!session_.is_up() || t.process->state.is_guest_gone()) return;
     mappings_.tell_shared();
-    link_.send(FrameType::signal, 0, SignalFrame{t.process->pid, t.tid, info});
+    link_.send(FrameType::signal, frame_id, SignalFrame{t.process->pid, t.tid, info});
     // Its answer tells that the node has the signal; what the guest calls until then doesn't know of it (see on_call).
     t.process->signals_in_flight.add(info.si_signo);
-    link_.send(FrameType::ping, 0, KillFrame{t.process->pid});
+    if (frame_id == kFatalSignal) fatal_signals_in_flight_.emplace(t.process->pid, info.si_signo);
+    link_.send(FrameType::ping, frame_id, KillFrame{t.process->pid});
     session_.silence().expect_answer();
 }
 
@@ -400,10 +418,12 @@ void SignalRouter::answer_senders(const std::vector<HomeTid>& done) {
     }
 }
 
-void SignalRouter::on_signal_arrived(View body) {
+void SignalRouter::on_signal_arrived(uint64_t id, View body) {
     if (body.empty() && session_.silence().on_answer()) return;
     auto about = decode<KillFrame>(body);
     if (!about) return session_.link_lost(about.error());
+    const auto [first, last] = fatal_signals_in_flight_.equal_range(about->pid);
+    if (id == kFatalSignal && first != last) fatal_signals_in_flight_.erase(first);
     auto p = table_.process(about->pid);
     if (!p || !p->signals_in_flight.count()) return;
     p->signals_in_flight.confirm_one();
@@ -577,6 +597,7 @@ bool SignalRouter::is_ended_by_signals(Thread& t, const CallHead& head, const Ca
 
 void SignalRouter::join(MigrationRegistry& registry) {
     auto save = [this](Process& p, Parcel& parcel) { parcel.put(p.state.is_remote() ? unseen_ : decltype(unseen_)()); };
+    registry.add({.forget = [this](Process& p, ProgramEnd) { fatal_signals_in_flight_.erase(p.pid); }});
     registry.add({.save = save, .load = [this](Process&, Parcel& parcel) { unseen_.merge(parcel.take<decltype(unseen_)>()); }});
 }
 

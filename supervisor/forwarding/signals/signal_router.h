@@ -2,6 +2,7 @@
 // replies that wait for a signal to arrive. It may call the services and SyscallServer, and leaves all else to the
 // ProcessDriver.
 #pragma once
+#include <map>
 #include <unordered_set>
 #include <vector>
 
@@ -44,15 +45,17 @@ public:
     auto& unseen_children() { return unseen_; }
     void tell_of_signals(Process&, const std::vector<PendingSignal>&);
     bool is_ended_by_signals(Thread&, const CallHead&, const CallOrigin&);
-    void on_signal_arrived(View body);
+    void on_signal_arrived(uint64_t id, View body);
     void on_raise(const SignalFrame&);
     void kill_guest_first(Process&, HomeTid, int signal);
     // While the node does not answer: the signal that ends a process but has had to wait for the node, or 0.
     int signal_that_ends(Process&);
+    // A fatal signal that the guest may block, and that waits for the node's answer or for a migration, or 0.
+    int fatal_signal_in_flight(Process&) const;
     void hold_reply_of(HomeTid sender) { senders_.push_back(sender); }
 
 private:
-    void deliver_to_guest(Thread&, const siginfo_t&);
+    void deliver_to_guest(Thread&, const siginfo_t&, uint64_t frame_id = 0);
     bool reads_clock_first(Thread&, int signal);
     bool waits_on_at_socket(Thread&, std::chrono::nanoseconds longest);
     void end_socket_waits();
@@ -61,6 +64,7 @@ private:
 
     Alarm socket_waits_look_{loop_, [this] { end_socket_waits(); }};
     std::unordered_map<HomePid, int> core_signals_;  // Sent to guests, which are to come home for their core dumps.
+    std::multimap<HomePid, int> fatal_signals_in_flight_;
     std::unordered_map<pid_t, std::pair<HomePid, pid_t>> unseen_;
     std::vector<HomeTid> senders_;  // Threads whose reply waits until their signal has arrived.
 };

@@ -216,6 +216,8 @@ CallVerdict SyscallServer::match_earlier_call(IncomingCall& call) {
 // holds for one that would block the signal, which would then be pending where home cannot see it.
 CallVerdict SyscallServer::yield_to_signals(IncomingCall& call) {
     auto& [t, head, from, body, reads_file] = call;
+    // The guest is probably dead by now, and an exec would escape the signal.
+    if (!from.ours() && signals_.fatal_signal_in_flight(*t.process)) return verdict::Postpone{};
     if (const auto& signals = t.process->signals_in_flight; signals.count() && misses_signals(head)) {
         const auto sink = sink_of_long_write(t, head.nr, head.args, body.size());
         // The node shortens a write that is overtaken again and again, which only a handler in its thread may do.

@@ -219,7 +219,7 @@ void Job::route(const Frame& f) {
         case FrameType::ending:
             return balancing_.on_node_ending(f.id == kNodeExpels);
         case FrameType::pong:
-            return signals_.on_signal_arrived(f.body);
+            return signals_.on_signal_arrived(f.id, f.body);
         default:
             return session_.link_lost({fmt::format("the node sent a {} frame, which only home may send", name(f.type))});
     }

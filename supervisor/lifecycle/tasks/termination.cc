@@ -58,11 +58,13 @@ void Termination::on_link_lost() {
 }
 
 void Termination::lose_guest(Process& p) {
-    if (recovery_.begin(p, fmt::format("node {} is gone", setup_.node_name), session_.last_words())) return;
+    const int signal = signals_.fatal_signal_in_flight(p);
+    if (!signal && recovery_.begin(p, fmt::format("node {} is gone", setup_.node_name), session_.last_words())) return;
     protections_.on_guest_end(p);
     p.state.on_guest_gone();  // as far as home can ever know
     p.end_homecoming();
     if (p.state.holds_threads()) return release_held(p);
+    if (signal) return end_like_guest(p, signal);
     p.state.is_held_at_exec() ? detacher_.settle_at_home(p) : end_with_line(p, session_.last_words());
 }
 
