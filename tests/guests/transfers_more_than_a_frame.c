@@ -1,5 +1,6 @@
 // A blocking write takes all that it is given, and so does a receive with MSG_WAITALL, however much that is.
 #define _GNU_SOURCE
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 
@@ -74,10 +75,38 @@ static void send_with_a_descriptor(char* sent) {
     guest_wait_for("the receiver of a descriptor", receiver);
 }
 
+// With the heads of its vectors, this is just too long for one frame.
+static void fill_a_frame_with_vectors(char* sent) {
+    enum { kVectors = 63 };
+    struct iovec blocks[kVectors];
+    for (int i = 0; i < kVectors; ++i) blocks[i] = (struct iovec){sent + (i << 20), 1 << 20};
+    int file = open("vectors", O_RDWR | O_CREAT, 0600);
+    unlink("vectors");
+    TRY(pwritev(file, blocks, kVectors, 0));
+    TRY(preadv(file, blocks, kVectors, 0));
+    close(file);
+}
+
+// The limit lies between two of the pieces into which a node divides the write.
+static void write_beyond_the_size_limit(char* sent) {
+    pid_t writer = fork();
+    if (writer == 0) {
+        int file = open("limited", O_RDWR | O_CREAT, 0600);
+        unlink("limited");
+        setrlimit(RLIMIT_FSIZE, &(struct rlimit){8 << 20, 8 << 20});
+        TRY(write(file, sent, kFirstPiece));
+        TRY(pwrite(file, sent, kFirstPiece, 4 << 20));
+        _exit(0);
+    }
+    guest_wait_for("the limited writer", writer);
+}
+
 int main(void) {
     char* sent = marked_buffer();
     write_to_pipe(sent, 0);
     write_to_pipe(sent, 1);
+    fill_a_frame_with_vectors(sent);
+    write_beyond_the_size_limit(sent);
     send_to_socket(sent);
     send_with_a_descriptor(sent);
     return 0;

@@ -43,7 +43,8 @@ std::optional<LongTransfer> LongTransfer::of(const Call& call, GuestMemory& memo
         if (bytes && !marshal::user_range(at, bytes)) return std::nullopt;
         all += bytes = std::min(bytes, kMostBytes - all);
     }
-    if (all <= kMaxPayload || (kind->offset && *kind->offset > INT64_MAX - all)) return std::nullopt;
+    bool fits = all <= kMaxPayload && !fills_frame(static_cast<int64_t>(all));
+    if (fits || (kind->offset && *kind->offset > INT64_MAX - all)) return std::nullopt;
     LongTransfer transfer{.whole = call, .writes = kind->writes, .offset = kind->offset, .left = {}};
     std::ranges::copy_if(buffers, std::back_inserter(transfer.left), &Buffer::bytes);
     return transfer;

@@ -19,6 +19,7 @@
 #include "protocol/syscalls/clone_probe.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal_sizes.h"
+#include "protocol/syscalls/transfer_piece.h"
 #include "supervisor/base/counters/stats.h"
 #include "supervisor/base/options/job_setup.h"
 #include "supervisor/base/options/reasons.h"
@@ -77,7 +78,7 @@ bool enters_namespace_of_node(const DeputyThread& t, const CallHead& head) {
     if (head.args[1]) return false;
     const auto space = borrow_descriptor(t, static_cast<int>(head.args[0]));
     if (!space || MountView().of_descriptor(space->get()).is_served) return false;
-    struct statfs system{};
+    struct statfs system {};
     if (fstatfs(space->get(), &system) < 0 || system.f_type != NSFS_MAGIC) return false;
     return static_cast<uint64_t>(ioctl(space->get(), NS_GET_NSTYPE)) & kNamespacesOfTheNode;
 }
@@ -122,9 +123,10 @@ void SyscallServer::on_call(const CallOrigin& from, View body) {
 }
 
 void SyscallServer::start_call(IncomingCall& call) {
-    static constexpr std::array kStages{&SyscallServer::check_place,      &SyscallServer::report_known_error,
-                                        &SyscallServer::free_kept_memory, &SyscallServer::guard_checkpoint,
-                                        &SyscallServer::run_special_call, &SyscallServer::serve_proc_file};
+    static constexpr std::array kStages{&SyscallServer::check_place,       &SyscallServer::report_known_error,
+                                        &SyscallServer::end_at_size_limit, &SyscallServer::free_kept_memory,
+                                        &SyscallServer::guard_checkpoint,  &SyscallServer::run_special_call,
+                                        &SyscallServer::serve_proc_file};
     OMX_EXPECT(call.thread.call.is_idle() && !call.thread.call.has_guest_call(), call.head.tid.value);
     if (is_clone_probe(call.head.nr, call.head.args)) return carry_out(call, verdict::AnswerNow{kRestartCall});
     count_call(call);
@@ -307,6 +309,21 @@ CallVerdict SyscallServer::report_known_error(IncomingCall& call) {
     return verdict::Pass{};
 }
 
+// A write that reaches RLIMIT_FSIZE returns a short count. A piece of it that began there would raise SIGXFSZ instead.
+CallVerdict SyscallServer::end_at_size_limit(IncomingCall& call) {
+    const auto& head = call.head;
+    const bool writes = head.nr == SYS_write || head.nr == SYS_pwrite64;
+    if (!writes || transfer_piece_of(head.args) != TransferPiece::later) return verdict::Pass{};
+    const auto limit = limit_of(call.thread.process->pid, RLIMIT_FSIZE).rlim_cur;
+    if (limit == RLIM_INFINITY) return verdict::Pass{};
+    const auto file = borrow_descriptor(call.thread, static_cast<int>(head.args[0]));
+    struct stat facts {};
+    if (!file || !cached_stat(file->get(), facts) || !S_ISREG(facts.st_mode)) return verdict::Pass{};
+    const auto offset = head.nr == SYS_write ? lseek(file->get(), 0, SEEK_CUR) : static_cast<off_t>(head.args[3]);
+    if (std::cmp_less(offset, limit)) return verdict::Pass{};
+    return verdict::AnswerNow{{.result = 0}};
+}
+
 // Another process may have set the limit, of which the kernel gives no notice.
 bool SyscallServer::meets_address_limit(const IncomingCall& call) const {
     const auto& p = *call.thread.process;
@@ -396,7 +413,7 @@ CallVerdict SyscallServer::serve_proc_file(IncomingCall& call) {
     auto& [t, head, from, body, reads_file] = call;
     if (!row_of(head.nr).transfers || head.nr == SYS_pwritev2) return verdict::Pass{};
     const auto file = get_descriptor(t.process->pidfd.get(), t.process->pid, static_cast<int>(head.args[0]));
-    struct stat facts{};
+    struct stat facts {};
     if (!file || !cached_stat(file.get(), facts) || !S_ISREG(facts.st_mode)) return verdict::Pass{};
     if (!is_in_proc(file.get(), facts))
         reads_file = head.nr == SYS_read || head.nr == SYS_pread64;

@@ -83,6 +83,7 @@ private:
     CallVerdict wait_for_deputy(IncomingCall&);
     CallVerdict check_place(IncomingCall&);
     CallVerdict report_known_error(IncomingCall&);
+    CallVerdict end_at_size_limit(IncomingCall&);
     CallVerdict free_kept_memory(IncomingCall&);
     CallVerdict guard_checkpoint(IncomingCall&);
     CallVerdict run_special_call(IncomingCall&);
