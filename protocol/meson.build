@@ -3,7 +3,7 @@ syscall_sources = [
   'syscalls/judges.cc', 'syscalls/listing.cc', 'syscalls/marshal_decode.cc', 'syscalls/marshal_encode.cc',
   'syscalls/marshal_reply.cc', 'syscalls/marshal_sizes.cc', 'syscalls/subtables_file.cc', 'syscalls/subtables_ioctl.cc',
   'syscalls/subtables_network.cc', 'syscalls/subtables_process.cc', 'syscalls/table.cc', 'syscalls/trace.cc',
-  'syscalls/trace_names.cc',
+  'syscalls/trace_names.cc', 'syscalls/written_runs.cc',
 ]
 units = []
 foreach name, paths : {

@@ -8,6 +8,11 @@
 
 namespace omx {
 
+struct MemoryPiece {
+    GuestAddr to;
+    View bytes;
+};
+
 class GuestMemory {
 public:
     virtual ~GuestMemory() = default;
@@ -15,6 +20,12 @@ public:
     virtual size_t read(GuestAddr from, std::span<std::byte> out) = 0;
     // Writes; returns how many leading bytes could be written.
     virtual size_t write(GuestAddr to, View in) = 0;
+    // Writes them in order, and returns how many leading pieces could be written whole.
+    virtual size_t write_pieces(std::span<const MemoryPiece> pieces) {
+        size_t done = 0;
+        while (done < pieces.size() && write(pieces[done].to, pieces[done].bytes) == pieces[done].bytes.size()) ++done;
+        return done;
+    }
     // How many leading bytes of [at, at + bytes) a write would reach, without touching them (PROCMAP_QUERY).
     virtual size_t writable(GuestAddr at, size_t bytes) = 0;
 };

@@ -11,8 +11,8 @@
 // the first, because a length word stands behind the buffer that it measures: home always knows a length before it
 // meets what it bounds. A flat piece is u32 n (readable, for an out-buffer writable, leading bytes) and, if it goes in,
 // n bytes. NULL pointers and such as can't be a program's have no piece: both ends see them in the arguments.
-// Wire form of a reply: i64 result, u16 restart, u8 ignored, u8 may_tell, u32 count, then per out-buffer u64 guest address, u32 n and
-// n bytes, then the attachment.
+// Wire form of a reply: i64 result, u16 restart, u8 ignored, u8 may_tell, u32 count, then per run of written bytes u64 guest address,
+// u32 n and n bytes, then the attachment.
 //
 // More than kMaxPayload bytes in one direction don't fit a frame. Reads, writes, sends and receives of more are made
 // shorter (as the kernel itself does beyond 2 GiB): the worker makes several of one on a file
@@ -48,6 +48,8 @@ struct Reply {
 };
 // Reads a `reply` body and writes the out-buffers into the guest. `args` are those of the call.
 Result<Reply> apply_reply(View body, uint32_t nr, const CallArgs& args, GuestMemory&);
+// Writes what the kernel would if a signal ended the call. The call need not have reached home.
+void apply_interruption(uint32_t nr, const CallArgs& args, GuestMemory&);
 
 // ---- at home ----
 
@@ -70,16 +72,14 @@ struct OutPiece {                // an out-buffer as laid out, with all that is 
     uint8_t argument;
     uint16_t part = 0;           // index within iovec or msghdr pieces; 0 starts a new sharing of the result
     // From here on opaque to users.
-    BackRule rule = BackRule::whole;
-    bool when_failed = false;
+    Back back{};
     bool soft = false;           // a failed write to the guest is no error (Direction::in_maybe_out)
-    uint8_t base = 0;
     uint8_t word_bytes = 4;
     int16_t message = -1;        // of a mmsghdr array: valid if the result is greater
-    uint32_t unit = 1;
     uint64_t guest = 0;          // where it belongs
     const std::byte* word = nullptr;     // the amount, instead of the result: memory of the arena, copied once
-    const std::byte* before = nullptr;   // BackRule::changed: what it was
+    uint32_t certain = 0;        // WrittenBytes::changed: so many leading bytes are written in any case
+    Bytes before{};              // the guest's content, if the rule compares with it
 };
 
 struct HomeCall {
@@ -87,12 +87,14 @@ struct HomeCall {
     uint32_t nr = 0;
     CallArgs guest{};            // as the guest made it: for policy, trace and life calls
     CallArgs deputy{};           // as the deputy must make it: pointers into the arena
-    std::vector<OutPiece> outs;
+    std::vector<OutPiece> outs;  // in the order in which the kernel writes them
     size_t in_bytes = 0, out_capacity = 0;
     std::vector<int> passed;     // the descriptors in its SCM_RIGHTS messages
 };
 // Checks the body against the row and lays everything out. The caller has checked that the row's place allows it.
 Result<HomeCall> decode_call(View body, Arena&);
+// select writes its sets whole as far as the descriptor table reaches, which has at least so many places.
+void note_descriptor_table(HomeCall& select, uint64_t places);
 // tid, nr and raw args only, with a minimal check; to choose the arena before decode_call.
 struct CallHead { HomeTid tid; uint32_t nr = 0; CallArgs args{}; };
 // The sixth argument of an execve or execveat, which have none: a timer of the process's CPU time goes on behind it, and the

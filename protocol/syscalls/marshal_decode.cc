@@ -2,7 +2,10 @@
 // believed: every size is computed again from row and arguments, every pointer is the arena's.
 #include <sys/socket.h>
 
+#include <climits>
+
 #include "protocol/syscalls/marshal_sizes.h"
+#include "protocol/syscalls/written_runs.h"
 
 namespace omx {
 
@@ -78,20 +81,23 @@ private:
     OutPiece& add_out(const Laid& laid, uint64_t guest, const Back& back) {
         call_.out_capacity += laid.n;
         OutPiece piece{.ours = laid.ours, .capacity = laid.n, .argument = argument_, .part = part_++};
-        piece.rule = back.rule;
-        piece.when_failed = back.when_failed;
-        piece.base = back.base;
-        piece.unit = back.unit;
+        piece.back = back;
         piece.guest = guest;
         piece.message = message_;
-        return call_.outs.emplace_back(piece);
+        if (back.written == WrittenBytes::changed) piece.certain = back.base;
+        if (needs_former_content(back.written)) piece.before.assign(laid.ours, laid.ours + laid.n);
+        // The reply is then right even if a signal comes before the deputy has begun the call.
+        if (is_cleared_by_signal(back.written))
+            for (auto [offset, bytes] : written_runs(back.written, View(laid.ours, laid.n)))
+                std::memset(laid.ours + offset, 0, bytes);
+        return call_.outs.emplace_back(std::move(piece));
     }
     // A part of what is laid out already, sent back as it is.
     void add_out_part(const Laid& laid, uint64_t guest, uint32_t offset, uint32_t bytes) {
         add_out({laid.theirs + offset, laid.ours + offset, bytes}, guest + offset, {});
     }
 
-    uint64_t flat(uint8_t i, const Arg& arg) {
+    uint64_t flat(uint8_t i, Arg arg) {
         uint64_t pointer = call_.guest[i];
         Laid laid;
         if (uint32_t head = size_head(arg.size)) {
@@ -100,13 +106,20 @@ private:
             uint64_t bytes = size_of(arg.size, call_.guest, words_, nullptr);
             bool lowers = lowerable(row_, arg);
             if (lowers && !user_range(pointer, bytes)) return kKernelAddress;
+            if (lowers) arg = as_data(arg);
             uint64_t fits = std::min(bytes, budget_.left(goes_in(arg.direction), comes_out(arg.direction)));
-            if (lowers && fits < bytes) call_.deputy[arg.size.argument] = fits;      // it stands behind the buffer
+            if (lowers) call_.deputy[arg.size.argument] = fits;      // it stands behind the buffer
             laid = piece(pointer, lowers ? fits : bytes, arg.direction);
         }
         if (laid.n >= sizeof(uint32_t) && goes_in(arg.direction)) words_[i] = word_;
         if (comes_out(arg.direction) && laid.n) out_of(arg, laid, pointer);
         return laid.theirs;
+    }
+    Arg as_data(Arg arg) const {
+        auto direction = direction_of_data(row_, call_.guest, arg.direction);
+        if (direction != arg.direction) arg.back.written = WrittenBytes::all_if_changed;
+        arg.direction = direction;
+        return arg;
     }
     void out_of(const Arg& arg, const Laid& laid, uint64_t guest) {
         const std::byte* word = nullptr;
@@ -117,17 +130,11 @@ private:
         OutPiece& out = add_out(laid, guest, arg.back);
         out.soft = arg.direction == Direction::in_maybe_out;
         out.word = arg.back.rule == BackRule::total_inside && laid.n >= sizeof(uint32_t) ? laid.ours : word;
-        if (arg.back.rule == BackRule::changed) out.before = copy_of(laid);
     }
     const std::byte* word_of(uint8_t argument) const {
         for (const OutPiece& piece : call_.outs)
             if (piece.argument == argument && piece.capacity >= sizeof(uint32_t)) return piece.ours;
         return nullptr;
-    }
-    const std::byte* copy_of(const Laid& laid) {
-        Laid copy = room(laid.n, true, 0);
-        if (copy.ours) std::memcpy(copy.ours, laid.ours, laid.n);
-        return copy.ours;
     }
 
     // u32 n, checked against what may be there.
@@ -208,12 +215,13 @@ private:
     }
     void vector(Vector& v, Direction direction, const std::byte* word) {
         uint64_t guest = v.base;
-        v.bytes = std::min(v.bytes, budget_.left(goes_in(direction), comes_out(direction)));
-        Laid laid = piece(guest, v.bytes, direction);
+        Arg data = as_data({.direction = direction, .back = {.rule = BackRule::result}});
+        v.bytes = std::min(v.bytes, budget_.left(goes_in(data.direction), comes_out(data.direction)));
+        Laid laid = piece(guest, v.bytes, data.direction);
         v.base = laid.theirs;
         if (direction != Direction::out) return;
         // A bad vector, too, takes part in the sharing: what lies behind it is never reached.
-        add_out(laid, guest, {.rule = BackRule::result}).word = word;
+        add_out(laid, guest, data.back).word = word;
     }
     VectorArray vectors(uint64_t pointer, uint64_t count, Direction direction, const std::byte* word) {
         VectorArray array = vector_array(pointer, count);
@@ -250,7 +258,7 @@ private:
         else m.control = foreign(m.control);
         std::memcpy(laid.ours, &m, sizeof m);
         if (direction == Direction::out) {
-            add_out_part(laid, guest, offsetof(Message, name_bytes), sizeof m.name_bytes);
+            if (m.name) add_out_part(laid, guest, offsetof(Message, name_bytes), sizeof m.name_bytes);
             add_out_part(laid, guest, offsetof(Message, control_bytes), sizeof m.control_bytes);
             add_out_part(laid, guest, offsetof(Message, flags), sizeof m.flags);
         }
@@ -267,7 +275,7 @@ private:
         if (m.control_bytes == 0) return bad();
         Laid laid = piece(m.control, std::min<uint64_t>(m.control_bytes, kControlBytes), direction);
         if (direction == Direction::out && laid.n) {
-            OutPiece& out = add_out(laid, m.control, {.rule = BackRule::word_behind});
+            OutPiece& out = add_out(laid, m.control, {.rule = BackRule::word_behind, .written = WrittenBytes::control_messages});
             out.word = header.ours + offsetof(Message, control_bytes);
             out.word_bytes = sizeof m.control_bytes;
         }
@@ -373,10 +381,20 @@ Result<HomeCall> decode_call(View body, Arena& arena) {
     HomeCall call{.tid = head.tid, .nr = head.nr, .guest = head.args};
     const Args& described = form_of(*row, call.guest).args();
     Decoder decoder(*row, call, in, arena);
-    for (uint8_t i = 6; i-- > 0;) decoder.argument(i, described[i]);
+    for (uint8_t i = 6; i-- > 0;) {
+        auto later = std::ssize(call.outs);
+        decoder.argument(i, described[i]);
+        // Two arguments may be one buffer, as select's sets, and the kernel writes the earlier argument first.
+        std::ranges::rotate(call.outs, call.outs.begin() + later);
+    }
     if (!decoder.ok()) return fail(fmt::format("a call frame for {} {}", row->name, decoder.why()));
     if (!in.finished()) return fail(fmt::format("a call frame for {} is longer than its pieces", row->name));
     return call;
+}
+
+void note_descriptor_table(HomeCall& select, uint64_t places) {
+    for (auto& piece : select.outs)
+        if (piece.certain) piece.certain = static_cast<uint32_t>(std::max<uint64_t>(piece.certain, places / CHAR_BIT));
 }
 
 }  // namespace omx

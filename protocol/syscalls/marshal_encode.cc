@@ -66,8 +66,9 @@ private:
         uint64_t pointer = args_[i];
         if (uint32_t head = size_head(arg.size)) return measured(i, arg, head);
         uint64_t bytes = size_of(arg.size, args_, words_, nullptr);
-        if (lowerable(row_, arg) && !user_range(pointer, bytes)) return;
-        piece(pointer, bytes, arg.direction, &words_[i]);
+        bool lowers = lowerable(row_, arg);
+        if (lowers && !user_range(pointer, bytes)) return;
+        piece(pointer, bytes, lowers ? direction_of_data(row_, args_, arg.direction) : arg.direction, &words_[i]);
     }
 
     // The buffer says its own size.
@@ -177,7 +178,7 @@ private:
         for (uint64_t i = 0; i < count; ++i) {
             auto v = load<Vector>(at(array + i * kVectorBytes));
             if (v.bytes == 0 || !user_range(v.base, v.bytes)) continue;
-            piece(v.base, v.bytes, direction);
+            piece(v.base, v.bytes, direction_of_data(row_, args_, direction));
         }
     }
     void vectors(uint64_t pointer, uint64_t count, Direction direction) {

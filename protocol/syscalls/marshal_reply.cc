@@ -1,5 +1,7 @@
 // The way back: what the kernel wrote at home is sent and written to the guest's memory.
+#include "protocol/syscalls/heap_arena.h"
 #include "protocol/syscalls/marshal_sizes.h"
+#include "protocol/syscalls/written_runs.h"
 
 namespace omx {
 
@@ -18,20 +20,22 @@ public:
     explicit Amounts(const ReplyHead& head) : result_(head.result), failed_(head.result < 0 || head.restart != 0) {}
 
     uint32_t of(const OutPiece& piece) {
-        if (failed_ && !piece.when_failed) return 0;
+        if (!has_written(piece.back.on)) return 0;
         if (piece.message >= 0 && piece.message >= result_) return 0;
         return static_cast<uint32_t>(std::min<uint64_t>(wanted(piece), piece.capacity));
     }
 
 private:
+    bool has_written(WrittenOn on) const {
+        return !failed_ || on == WrittenOn::any_result || (on == WrittenOn::success_or_signal && result_ == -EINTR);
+    }
     uint64_t wanted(const OutPiece& piece) {
-        switch (piece.rule) {
+        switch (piece.back.rule) {
         case BackRule::whole: return piece.capacity;
         case BackRule::result: return shared(piece);
         case BackRule::result_if_fits: return amount(piece) <= piece.capacity ? amount(piece) : 0;
         case BackRule::positive: return result_ > 0 ? piece.capacity : 0;
         case BackRule::word_behind: case BackRule::total_inside: return word(piece);
-        case BackRule::changed: return changed(piece);
         }
         return 0;
     }
@@ -44,19 +48,14 @@ private:
     }
     uint64_t amount(const OutPiece& piece) const {
         uint64_t bytes = 0;
-        if (result_ < 0 || __builtin_mul_overflow(static_cast<uint64_t>(result_), piece.unit, &bytes)) return 0;
-        return bytes + piece.base;
+        if (result_ < 0 || __builtin_mul_overflow(static_cast<uint64_t>(result_), piece.back.unit, &bytes)) return 0;
+        return bytes + piece.back.base;
     }
     static uint64_t word(const OutPiece& piece) {
         if (!piece.word) return 0;
         if (piece.word_bytes == sizeof(uint64_t)) return load<uint64_t>(piece.word);
         auto v = load<int32_t>(piece.word);
         return v < 0 ? 0 : static_cast<uint64_t>(v);
-    }
-    static uint64_t changed(const OutPiece& piece) {
-        uint64_t n = piece.capacity;
-        while (n > 0 && piece.ours[n - 1] == piece.before[n - 1]) --n;
-        return n;
     }
 
     int64_t result_;
@@ -80,13 +79,14 @@ View encode(const HomeCall& call, const ReplyHead& head, Writer& out, bool leave
     uint32_t count = 0;
     View tail;
     for (const OutPiece& piece : call.outs) {
-        uint32_t n = amounts.of(piece);
-        if (n == 0) continue;
-        out.raw(tail.data(), tail.size());               // it wasn't the last one
-        tail = View(piece.ours, n);
-        out.put(piece.guest);
-        out.put(n | (piece.soft ? kSoft : 0));
-        ++count;
+        View range(piece.ours, amounts.of(piece));
+        for (auto [offset, bytes] : written_runs(piece.back.written, range, piece.before, piece.certain)) {
+            out.raw(tail.data(), tail.size());           // it wasn't the last one
+            tail = range.subspan(offset, bytes);
+            out.put(piece.guest + offset);
+            out.put(static_cast<uint32_t>(bytes) | (piece.soft ? kSoft : 0));
+            ++count;
+        }
     }
     std::memcpy(out.out().data() + start + offsetof(ReplyHeader, count), &count, sizeof count);
     if (leave_tail && tail.size() >= kTailBytes) return tail;
@@ -113,17 +113,36 @@ Result<Reply> apply_reply(View body, uint32_t nr, const CallArgs&, GuestMemory& 
     if (!in.ok() || !restart_class(head.restart) || head.reserved > 1 || head.may_tell > 1)
         return fail(fmt::format("a reply to system call {} has no proper head", nr));
     Reply reply{{head.result, head.restart, head.may_tell == 1}, {}};
+    std::vector<MemoryPiece> pieces;
+    std::vector<bool> is_soft;
     for (uint32_t i = 0; i < head.count; ++i) {
         auto guest = in.get<uint64_t>();
         auto length = in.get<uint32_t>();
         View bytes = in.raw(length & ~kSoft);
         if (!in.ok()) return fail(fmt::format("a reply to system call {} is shorter than its pieces", nr));
-        bool written = memory.write(GuestAddr(guest), bytes) == bytes.size();
+        pieces.push_back({GuestAddr(guest), bytes});
+        is_soft.push_back(length & kSoft);
+    }
+    for (size_t next = 0; next < pieces.size(); ++next) {
+        next += memory.write_pieces(std::span(pieces).subspan(next));
         // Memory that was writable before the call and no longer is: what the kernel says when that happens to it.
-        if (!written && !(length & kSoft) && reply.head.result >= 0) reply.head.result = -EFAULT;
+        if (next < pieces.size() && !is_soft[next] && reply.head.result >= 0) reply.head.result = -EFAULT;
     }
     reply.attachment = in.raw(in.left());
     return reply;
+}
+
+void apply_interruption(uint32_t nr, const CallArgs& args, GuestMemory& memory) {
+    auto is_cleared = [](const Arg& arg) { return is_cleared_by_signal(arg.back.written); };
+    if (std::ranges::none_of(row_of(nr).args, is_cleared)) return;
+    Bytes body, answer;
+    Writer there(body), back(answer);
+    if (!encode_call(HomeTid(), nr, args, memory, there)) return;
+    HeapArena arena;
+    auto call = decode_call(body, arena);
+    if (!call) return;
+    encode_reply(*call, {.result = -EINTR}, back);
+    std::ignore = apply_reply(answer, nr, args, memory);
 }
 
 }  // namespace omx

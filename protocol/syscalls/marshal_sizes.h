@@ -1,6 +1,8 @@
 // What both ends of the marshaller must compute alike. Inner header: only marshal_*.cc include it.
 #pragma once
+#include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/marshal.h"
+#include <sys/socket.h>
 #include <algorithm>
 
 namespace omx::marshal {
@@ -45,6 +47,11 @@ struct Budget {
 
 constexpr bool goes_in(Direction d) { return d != Direction::out; }
 constexpr bool comes_out(Direction d) { return d != Direction::in; }
+
+// With MSG_TRUNC, TCP counts the data and discards it. Only the former content shows whether a buffer was written.
+inline Direction direction_of_data(const Row& row, const CallArgs& args, Direction d) {
+    return d == Direction::out && message_flags_of(row.number, args) & MSG_TRUNC ? Direction::inout : d;
+}
 
 inline bool user_pointer(uint64_t p) { return p != 0 && p < kUserEnd; }
 // As access_ok() of the kernel: the whole range could be a program's.

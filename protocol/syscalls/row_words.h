@@ -40,8 +40,13 @@ constexpr Back result_if_fits{.rule = BackRule::result_if_fits};
 constexpr Back if_positive{.rule = BackRule::positive};
 constexpr Back written_behind(uint8_t argument) { return {.rule = BackRule::word_behind, .argument = argument}; }
 constexpr Back written_inside{.rule = BackRule::total_inside};
-constexpr Back changed{.rule = BackRule::changed};
-constexpr Back even_failed(Back b = whole) { b.when_failed = true; return b; }
+// This is exact whatever the kernel does, unless it writes a byte's former value while another thread changes that byte.
+// So a buffer that the kernel writes after a wait needs another rule.
+constexpr Back changed{.written = WrittenBytes::changed, .on = WrittenOn::any_result};
+constexpr Back whole_if_changed{.written = WrittenBytes::all_if_changed, .on = WrittenOn::any_result};
+constexpr Back only(WrittenBytes which, Back b = whole) { b.written = which; return b; }
+constexpr Back even_interrupted(Back b) { b.on = WrittenOn::success_or_signal; return b; }
+constexpr Back even_failed(Back b) { b.on = WrittenOn::any_result; return b; }
 
 // ---- arguments without memory ----
 constexpr Arg num{.show = Show::signed32}, uns{.show = Show::unsigned32}, off{.show = Show::signed64};
@@ -62,8 +67,8 @@ constexpr Arg memory(Shape shape, Direction d, Size s = {}, Back b = {}) {
 }
 constexpr Arg in(Size s) { return memory(Shape::buffer, Direction::in, s); }
 constexpr Arg out(Size s, Back b = whole) { return memory(Shape::buffer, Direction::out, s, b); }
-constexpr Arg inout(Size s, Back b = whole) { return memory(Shape::buffer, Direction::inout, s, b); }
-constexpr Arg in_maybe_out(Size s, Back b = whole) { return memory(Shape::buffer, Direction::in_maybe_out, s, b); }
+constexpr Arg inout(Size s, Back b = changed) { return memory(Shape::buffer, Direction::inout, s, b); }
+constexpr Arg in_maybe_out(Size s, Back b = changed) { return memory(Shape::buffer, Direction::in_maybe_out, s, b); }
 constexpr Arg text(uint32_t limit) { return memory(Shape::text, Direction::in, bytes(limit)); }
 constexpr Arg path = text(4096);             // PATH_MAX
 constexpr Arg label = text(4096);            // other strings: names of attributes, types, options

@@ -23,7 +23,7 @@ constexpr Variant lock(uint32_t number, std::string_view name, Arg argument, boo
 constexpr Variant control(uint32_t number, std::string_view name, Arg argument = none) {
     return variant(number, name, forward, {fd, command, argument});
 }
-constexpr Arg flock_in = in(bytes(32)), flock_inout = inout(bytes(32)), out8 = out(bytes(8)), in8 = in(bytes(8));
+constexpr Arg flock_in = in(bytes(32)), flock_inout = inout(bytes(32)), out8 = inout(bytes(8)), in8 = in(bytes(8));
 
 constexpr Variant fcntls[] = {
     control(0, "F_DUPFD", fd),
@@ -74,21 +74,21 @@ uint64_t quota_fd_selector(const CallArgs& args) { return static_cast<uint32_t>(
 template <auto make> constexpr auto quota_list = std::to_array<Variant>({
     make(0x5801, "Q_XQUOTAON", in(bytes(4))),
     make(0x5802, "Q_XQUOTAOFF", in(bytes(4))),
-    make(0x5803, "Q_XGETQUOTA", out(bytes(112))),
+    make(0x5803, "Q_XGETQUOTA", inout(bytes(112))),
     make(0x5804, "Q_XSETQLIM", in(bytes(112))),
-    make(0x5805, "Q_XGETQSTAT", out(bytes(80))),
+    make(0x5805, "Q_XGETQSTAT", inout(bytes(80))),
     make(0x5806, "Q_XQUOTARM", in(bytes(4))),
     make(0x5807, "Q_XQUOTASYNC", none),
-    make(0x5809, "Q_XGETNEXTQUOTA", out(bytes(112))),
+    make(0x5809, "Q_XGETNEXTQUOTA", inout(bytes(112))),
     make(0x800001, "Q_SYNC", none),
     make(0x800002, "Q_QUOTAON", path),
     make(0x800003, "Q_QUOTAOFF", none),
-    make(0x800004, "Q_GETFMT", out(bytes(4))),
-    make(0x800005, "Q_GETINFO", out(bytes(24))),
+    make(0x800004, "Q_GETFMT", inout(bytes(4))),
+    make(0x800005, "Q_GETINFO", inout(bytes(24))),
     make(0x800006, "Q_SETINFO", in(bytes(24))),
-    make(0x800007, "Q_GETQUOTA", out(bytes(72))),
+    make(0x800007, "Q_GETQUOTA", inout(bytes(72))),
     make(0x800008, "Q_SETQUOTA", in(bytes(72))),
-    make(0x800009, "Q_GETNEXTQUOTA", out(bytes(80))),
+    make(0x800009, "Q_GETNEXTQUOTA", inout(bytes(80))),
 });
 constexpr auto quotas = quota_list<quota>;
 constexpr auto quotas_of_fd = quota_list<quota_of_fd>;
@@ -109,17 +109,17 @@ uint64_t first(const CallArgs& args) { return static_cast<uint32_t>(args[0]); }
 
 constexpr Variant sysfs_list[] = {
     variant(1, "1", forward, {command, label}),
-    variant(2, "2", forward, {command, uns, inout(bytes(256), changed)}),
+    variant(2, "2", forward, {command, uns, inout(bytes(256))}),
     variant(3, "3", forward, {command}),
 };
 
 uint64_t unique_mount(const CallArgs& args) { return args[4] & 1; }      // AT_HANDLE_MNT_ID_UNIQUE
 
 // The handle tells its capacity; too small a one gets the size it should have had, with EOVERFLOW.
-constexpr Arg file_handle = inout(at_most(136, inside(8, 0, 1)), even_failed());
+constexpr Arg file_handle = inout(at_most(136, inside(8, 0, 1)));
 constexpr Variant handles[] = {
-    variant(0, "name_to_handle_at", forward, {dirfd, path, file_handle, out(bytes(4)), at_flags}),
-    variant(1, "name_to_handle_at", forward, {dirfd, path, file_handle, out(bytes(8)), at_flags}),
+    variant(0, "name_to_handle_at", forward, {dirfd, path, file_handle, inout(bytes(4)), at_flags}),
+    variant(1, "name_to_handle_at", forward, {dirfd, path, file_handle, inout(bytes(8)), at_flags}),
 };
 
 constexpr std::string_view kUnknownCommand = "a command whose argument omxsup does not know";

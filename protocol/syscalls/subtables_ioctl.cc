@@ -1,6 +1,6 @@
 // ioctl: what each request takes. Sizes are the kernel's, which for the oldest requests differ from the C library's
 // (struct termios) and from what the request's number says (FS_IOC_GETFLAGS). A request that is not here may read or
-// write anything and is home's.
+// write anything and is home's. Drivers differ in what they write, so outputs are `inout` and only changes travel back.
 #include "protocol/syscalls/row_words.h"
 #include "protocol/syscalls/subtables.h"
 
@@ -17,18 +17,19 @@ constexpr Variant waiting(Variant v) { v.blocks = true; return v; }
 constexpr Variant which(Effect effect, Variant v) { v.effect = effect; return v; }
 
 constexpr Arg in1 = in(bytes(1)), in4 = in(bytes(4)), in8 = in(bytes(8)), in16 = in(bytes(16));
-constexpr Arg out1 = out(bytes(1)), out2 = out(bytes(2)), out4 = out(bytes(4)), out8 = out(bytes(8));
-constexpr Arg out12 = out(bytes(12)), out16 = out(bytes(16)), out40 = out(bytes(40)), in40 = in(bytes(40));
-constexpr Arg termio_in = in(bytes(18)), termio_out = out(bytes(18));
-constexpr Arg termios_in = in(bytes(36)), termios_out = out(bytes(36));
-constexpr Arg termios2_in = in(bytes(44)), termios2_out = out(bytes(44));
+constexpr Arg out1 = inout(bytes(1)), out2 = inout(bytes(2)), out4 = inout(bytes(4)), out8 = inout(bytes(8));
+constexpr Arg out12 = inout(bytes(12)), out16 = inout(bytes(16)), out40 = inout(bytes(40)), in40 = in(bytes(40));
+constexpr Arg termio_in = in(bytes(18)), termio_out = inout(bytes(18));
+constexpr Arg termios_in = in(bytes(36)), termios_out = inout(bytes(36));
+constexpr Arg termios2_in = in(bytes(44)), termios2_out = inout(bytes(44));
 constexpr Arg ifreq = inout(bytes(40)), ifreq_in = in(bytes(40));
 
 constexpr Nested ifconf{.bytes = 16, .pointer_at = 8,
                         .inner = {.rule = SizeRule::inside, .width = 4, .offset = 0, .cap = 1u << 20},
                         .direction = Direction::out, .back = {.rule = BackRule::total_inside}, .back_bytes = 4};
 // The worker puts the size into the fourth argument (remote/forwarding/syscalls/ethtool.h).
-constexpr Nested ethtool{.bytes = 40, .pointer_at = 16, .inner = at_most(4096, times(3)), .direction = Direction::inout};
+constexpr Nested ethtool{.bytes = 40, .pointer_at = 16, .inner = at_most(4096, times(3)), .direction = Direction::inout,
+                         .back = changed};
 constexpr Nested partition{.bytes = 24, .pointer_at = 16,
                            .inner = {.rule = SizeRule::inside, .width = 4, .offset = 8, .cap = 4096},
                            .direction = Direction::in};
@@ -74,7 +75,7 @@ constexpr Variant requests[] = {
     request(0x4c00, "LOOP_SET_FD", fd),
     request(0x4c01, "LOOP_CLR_FD"),
     request(0x4c04, "LOOP_SET_STATUS64", in(bytes(232))),
-    request(0x4c05, "LOOP_GET_STATUS64", out(bytes(232))),
+    request(0x4c05, "LOOP_GET_STATUS64", inout(bytes(232))),
     request(0x4c06, "LOOP_CHANGE_FD", fd),
     request(0x4c07, "LOOP_SET_CAPACITY"),
     request(0x4c08, "LOOP_SET_DIRECT_IO", size),
@@ -117,7 +118,7 @@ constexpr Variant requests[] = {
     request(0x541a, "TIOCSSOFTCAR", in4),
     which(Effect::counts_input, request(0x541b, "FIONREAD", out4)),
     request(0x541d, "TIOCCONS"),
-    request(0x541e, "TIOCGSERIAL", out(bytes(72))),
+    request(0x541e, "TIOCGSERIAL", inout(bytes(72))),
     request(0x541f, "TIOCSSERIAL", in(bytes(72))),
     request(0x5420, "TIOCPKT", in4),
     which(Effect::sets_status_flag, request(0x5421, "FIONBIO", in4)),
@@ -128,7 +129,7 @@ constexpr Variant requests[] = {
     request(0x5427, "TIOCSBRK"),
     request(0x5428, "TIOCCBRK"),
     request(0x5429, "TIOCGSID", out4),
-    request(0x542e, "TIOCGRS485", out(bytes(32))),
+    request(0x542e, "TIOCGRS485", inout(bytes(32))),
     request(0x542f, "TIOCSRS485", inout(bytes(32))),
     request(0x5437, "TIOCVHANGUP"),
     request(0x5441, "TIOCGPTPEER", open_flags),
@@ -138,12 +139,12 @@ constexpr Variant requests[] = {
     request(0x5456, "TIOCGLCKTRMIOS", termios_out),
     request(0x5457, "TIOCSLCKTRMIOS", termios_in),
     waiting(request(0x545c, "TIOCMIWAIT", hex)),
-    request(0x545d, "TIOCGICOUNT", out(bytes(80))),
+    request(0x545d, "TIOCGICOUNT", inout(bytes(80))),
     request(0x5460, "FIOQSIZE", out8),
     request(0x5600, "VT_OPENQRY", out4),
     request(0x5601, "VT_GETMODE", out8),
     request(0x5602, "VT_SETMODE", in8),
-    request(0x5603, "VT_GETSTATE", out(bytes(6))),
+    request(0x5603, "VT_GETSTATE", inout(bytes(6))),
     request(0x5605, "VT_RELDISP", num),
     request(0x5606, "VT_ACTIVATE", num),
     waiting(request(0x5607, "VT_WAITACTIVE", num)),
@@ -283,13 +284,13 @@ constexpr Variant requests[] = {
     request(0x8010661b, "FS_IOC_GET_ENCRYPTION_NONCE", out16),
     request(0x80108906, "SIOCGSTAMP_NEW", out16),
     request(0x80108907, "SIOCGSTAMPNS_NEW", out16),
-    request(0x80111500, "FS_IOC_GETFSUUID", out(bytes(17))),
-    request(0x801c581f, "FS_IOC_FSGETXATTR", out(bytes(28))),
-    request(0x80247009, "RTC_RD_TIME", out(bytes(36))),
+    request(0x80111500, "FS_IOC_GETFSUUID", inout(bytes(17))),
+    request(0x801c581f, "FS_IOC_FSGETXATTR", inout(bytes(28))),
+    request(0x80247009, "RTC_RD_TIME", inout(bytes(36))),
     which(Effect::asks_terminal, request(0x802c542a, "TCGETS2", termios2_out)),
-    request(0x80306d02, "MTIOCGET", out(bytes(48))),
-    request(0x80811501, "FS_IOC_GETFSSYSFSPATH", out(bytes(129))),
-    request(0x81009431, "FS_IOC_GETFSLABEL", out(bytes(256))),
+    request(0x80306d02, "MTIOCGET", inout(bytes(48))),
+    request(0x80811501, "FS_IOC_GETFSSYSFSPATH", inout(bytes(129))),
+    request(0x81009431, "FS_IOC_GETFSLABEL", inout(bytes(256))),
 
     // … and _IOWR.
     request(0xc0045877, "FIFREEZE", none),

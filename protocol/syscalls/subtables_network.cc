@@ -16,8 +16,8 @@ uint64_t option_selector(const CallArgs& args) {
 }
 
 constexpr Args plain_set{fd, num, num, in(at_most(16u << 20, times_int(4))), num};
-constexpr Args plain_get{fd, num, num, out(at_most(16u << 20, word_behind(4)), written_behind(4)),
-                         inout(bytes(4), even_failed())};
+// Some options read their buffer, too.
+constexpr Args plain_get{fd, num, num, inout(at_most(16u << 20, word_behind(4))), inout(bytes(4))};
 
 // struct sock_fprog: a count of 8-byte instructions and a pointer to them.
 constexpr Nested filter_program{.bytes = 16, .pointer_at = 8,
@@ -60,34 +60,34 @@ constexpr Variant shared(uint32_t number, std::string_view name, Arg argument = 
 constexpr Variant shms[] = {
     shared(0, "IPC_RMID"),
     shared(1, "IPC_SET", in(bytes(112))),
-    shared(2, "IPC_STAT", out(bytes(112))),
-    shared(3, "IPC_INFO", out(bytes(72))),
+    shared(2, "IPC_STAT", inout(bytes(112))),
+    shared(3, "IPC_INFO", inout(bytes(72))),
     shared(11, "SHM_LOCK"),
     shared(12, "SHM_UNLOCK"),
-    shared(13, "SHM_STAT", out(bytes(112))),
-    shared(14, "SHM_INFO", out(bytes(48))),
-    shared(15, "SHM_STAT_ANY", out(bytes(112))),
+    shared(13, "SHM_STAT", inout(bytes(112))),
+    shared(14, "SHM_INFO", inout(bytes(48))),
+    shared(15, "SHM_STAT_ANY", inout(bytes(112))),
 };
 constexpr Variant messages[] = {
     shared(0, "IPC_RMID"),
     shared(1, "IPC_SET", in(bytes(120))),
-    shared(2, "IPC_STAT", out(bytes(120))),
-    shared(3, "IPC_INFO", out(bytes(32))),
-    shared(11, "MSG_STAT", out(bytes(120))),
-    shared(12, "MSG_INFO", out(bytes(32))),
-    shared(13, "MSG_STAT_ANY", out(bytes(120))),
+    shared(2, "IPC_STAT", inout(bytes(120))),
+    shared(3, "IPC_INFO", inout(bytes(32))),
+    shared(11, "MSG_STAT", inout(bytes(120))),
+    shared(12, "MSG_INFO", inout(bytes(32))),
+    shared(13, "MSG_STAT_ANY", inout(bytes(120))),
 };
 
 // How many values GETALL and SETALL take is the set's own knowledge: as many as a set can have (SEMMSL).
-constexpr Arg all_values_in = in(bytes(64000)), all_values_out = inout(bytes(64000), changed);
+constexpr Arg all_values_in = in(bytes(64000)), all_values_out = inout(bytes(64000));
 constexpr Variant semaphore(uint32_t number, std::string_view name, Arg argument = hex) {
     return variant(number, name, forward, {num, num, command, argument});
 }
 constexpr Variant semaphores[] = {
     semaphore(0, "IPC_RMID"),
     semaphore(1, "IPC_SET", in(bytes(104))),
-    semaphore(2, "IPC_STAT", out(bytes(104))),
-    semaphore(3, "IPC_INFO", out(bytes(40))),
+    semaphore(2, "IPC_STAT", inout(bytes(104))),
+    semaphore(3, "IPC_INFO", inout(bytes(40))),
     semaphore(11, "GETPID"),
     semaphore(12, "GETVAL"),
     semaphore(13, "GETALL", all_values_out),
@@ -95,9 +95,9 @@ constexpr Variant semaphores[] = {
     semaphore(15, "GETZCNT"),
     semaphore(16, "SETVAL", num),
     semaphore(17, "SETALL", all_values_in),
-    semaphore(18, "SEM_STAT", out(bytes(104))),
-    semaphore(19, "SEM_INFO", out(bytes(40))),
-    semaphore(20, "SEM_STAT_ANY", out(bytes(104))),
+    semaphore(18, "SEM_STAT", inout(bytes(104))),
+    semaphore(19, "SEM_INFO", inout(bytes(40))),
+    semaphore(20, "SEM_STAT_ANY", inout(bytes(104))),
 };
 
 constexpr std::string_view kUnknown = "a command whose argument omxsup does not know";

@@ -26,7 +26,7 @@ constexpr Variant option_both(uint32_t number, std::string_view name, Arg argume
 constexpr Variant option_local(uint32_t number, std::string_view name) {
     return variant(number, name, local, {command, address, address, address, address});
 }
-constexpr Arg out4 = out(bytes(4));
+constexpr Arg out4 = inout(bytes(4));
 constexpr std::string_view kCpuState = "it changes how the processor runs the guest, on the node";
 
 constexpr Variant prctls[] = {
@@ -45,7 +45,7 @@ constexpr Variant prctls[] = {
     option(13, "PR_GET_TIMING"),
     option(14, "PR_SET_TIMING"),
     option_both(15, "PR_SET_NAME", text(16), "the thread has its name on the node, too"),
-    option(16, "PR_GET_NAME", out(bytes(16))),
+    option(16, "PR_GET_NAME", inout(bytes(16))),
     option(19, "PR_GET_ENDIAN", out4),
     option(20, "PR_SET_ENDIAN"),
     option(21, "PR_GET_SECCOMP"),
@@ -101,7 +101,7 @@ constexpr Variant prctls[] = {
 };
 
 constexpr Args two{command, hex};
-constexpr Arg out8 = out(bytes(8));
+constexpr Arg out8 = inout(bytes(8));
 constexpr Variant arch_home(uint32_t number, std::string_view name, std::string_view why = kCpuState) {
     return variant(number, name, home, {command, address}, why);
 }
@@ -146,7 +146,7 @@ constexpr Variant seccomps[] = {
     variant(4, "SECCOMP_GET_ACTION_AVAIL", forward, {command, hex, hex}),
     variant(5, "SECCOMP_GET_ACTION_AVAIL", forward, {command, hex, in(bytes(4))}),
     variant(6, "SECCOMP_GET_NOTIF_SIZES", forward, {command, hex, hex}),
-    variant(7, "SECCOMP_GET_NOTIF_SIZES", forward, {command, hex, out(bytes(6))}),
+    variant(7, "SECCOMP_GET_NOTIF_SIZES", forward, {command, hex, inout(bytes(6))}),
 };
 
 constexpr Args two_numbers{pid, pid, command, hex, hex};

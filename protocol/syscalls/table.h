@@ -109,7 +109,7 @@ enum class Shape : uint8_t {
 enum class Direction : uint8_t {
     in,
     out,
-    inout,                   // read and always written: must be writable
+    inout,                   // read and written: must be writable
     in_maybe_out,            // read; written back where that is possible, else silently not (select's timeout)
 };
 
@@ -133,7 +133,7 @@ struct Size {
     int8_t bias = 0;
 };
 
-// How much of an out-buffer travels back: what the kernel wrote, never more than was laid out.
+// How far into a buffer the kernel may have written. It is never further than was laid out.
 enum class BackRule : uint8_t {
     whole,
     result,                  // base + result * unit
@@ -141,12 +141,24 @@ enum class BackRule : uint8_t {
     positive,                // whole, if the result is > 0 (wait4)
     word_behind,             // as the int behind args[argument] says after the call
     total_inside,            // as the u32 at the buffer's own start says after the call
-    changed,                 // up to the last byte that the call changed: where nobody says how much is written
 };
+// Which bytes of that range the kernel has written. Only they travel back.
+enum class WrittenBytes : uint8_t {
+    all,
+    changed,                 // those that differ from what the guest has sent
+    all_if_changed,          // all or none
+    poll_events,             // each pollfd's revents
+    child_info,              // the fields that waitid sets
+    dirents,                 // directory entries without their padding
+    old_dirents,
+    control_messages,        // ancillary data without its padding
+};
+enum class WrittenOn : uint8_t { success, success_or_signal, any_result };
 struct Back {
     BackRule rule = BackRule::whole;
+    WrittenBytes written = WrittenBytes::all;
+    WrittenOn on = WrittenOn::success;
     uint8_t argument = 0;
-    bool when_failed = false;        // travels back although the call failed, too
     uint8_t base = 0;
     uint32_t unit = 1;
 };
@@ -156,7 +168,7 @@ struct Nested {
     uint32_t bytes;                  // of the struct
     uint8_t pointer_at;
     Size inner;                      // `fixed`, or `inside` the outer struct
-    Direction direction;             // of what the pointer points to: in or out
+    Direction direction;             // of what the pointer points to
     Back back{};                     // of an out-buffer; total_inside: as the u32 at `back_at` of the struct says
     uint8_t back_at = 0, back_bytes = 0;          // the part of the struct that the kernel writes
     int8_t only_if_at = -1;          // the field is a pointer only if the u32 there is only_if (-1: always)

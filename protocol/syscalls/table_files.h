@@ -8,7 +8,9 @@
 namespace omx::words {
 
 inline constexpr Arg stat_out = out(bytes(144)), statfs_out = out(bytes(120)), two_times = in(bytes(32));
-inline constexpr Arg offset_inout = inout(bytes(8));
+constexpr Arg file_offset(Back b) { return inout(bytes(8), b); }
+// Each entry is a piece of the reply, and the heads of all pieces have to fit into the frame.
+constexpr Arg listing(WrittenBytes entries) { return out(at_most(32u << 20, times_unsigned(2)), only(entries, result())); }
 // XATTR_SIZE_MAX and one: E2BIG comes before the copy.
 inline constexpr Arg xattr_value_in = in(at_most(65537, times(3)));
 
@@ -36,14 +38,14 @@ inline constexpr Row file_rows[] = {
     row(22, "pipe", forward, {out(bytes(8))}).opening(),
     row(32, "dup", forward, {fd}).opening(),
     row(33, "dup2", forward, {fd, fd}),
-    row(40, "sendfile", forward, {fd, fd, offset_inout, size}).blocking().awaiting(POLLOUT),
+    row(40, "sendfile", forward, {fd, fd, file_offset(even_failed(whole)), size}).blocking().awaiting(POLLOUT),
     row(72, "fcntl", forward, {fd, command, hex}).by(fcntl_commands),
     row(73, "flock", forward, {fd, hex}).blocking().keeping_fds(),
     row(74, "fsync", forward, {fd}).keeping_fds(),
     row(75, "fdatasync", forward, {fd}).keeping_fds(),
     row(76, "truncate", forward, {path, off}),
     row(77, "ftruncate", forward, {fd, off}).keeping_fds(),
-    row(78, "getdents", forward, {fd, out(times_unsigned(2), result()), uns}),
+    row(78, "getdents", forward, {fd, listing(WrittenBytes::old_dirents), uns}).lowering(2),
     row(79, "getcwd", forward, {out(at_most(4096, times(1)), result()), size}).keeping_fds(),
     row(80, "chdir", forward, {path}).keeping_fds(),
     row(81, "fchdir", forward, {fd}).keeping_fds(),
@@ -90,7 +92,7 @@ inline constexpr Row file_rows[] = {
     row(197, "removexattr", forward, {path, label}),
     row(198, "lremovexattr", forward, {path, label}),
     row(199, "fremovexattr", forward, {fd, label}),
-    row(217, "getdents64", forward, {fd, out(times_unsigned(2), result()), uns}).keeping_fds(),
+    row(217, "getdents64", forward, {fd, listing(WrittenBytes::dirents), uns}).lowering(2).keeping_fds(),
     row(221, "fadvise64", forward, {fd, off, off, num}).keeping_fds(),
     row(235, "utimes", forward, {path, two_times}),
     row(253, "inotify_init", forward).opening(),
@@ -109,7 +111,7 @@ inline constexpr Row file_rows[] = {
     row(267, "readlinkat", forward, {dirfd, path, out(at_most(65536, times_int(3)), result()), num}).keeping_fds(),
     row(268, "fchmodat", forward, {dirfd, path, mode}).keeping_fds(),
     row(269, "faccessat", forward, {dirfd, path, mode}).keeping_fds(),
-    row(275, "splice", forward, {fd, offset_inout, fd, offset_inout, size, hex}).blocking(),
+    row(275, "splice", forward, {fd, file_offset(whole), fd, file_offset(whole), size, hex}).blocking(),
     row(276, "tee", forward, {fd, fd, size, hex}).blocking(),
     row(277, "sync_file_range", forward, {fd, off, off, hex}),
     row(278, "vmsplice", home, {fd, address, size, hex})
@@ -128,7 +130,7 @@ inline constexpr Row file_rows[] = {
     row(306, "syncfs", forward, {fd}),
     row(316, "renameat2", forward, {dirfd, path, dirfd, path, hex}).keeping_fds(),
     row(319, "memfd_create", forward, {label, hex}).opening(),
-    row(326, "copy_file_range", forward, {fd, offset_inout, fd, offset_inout, size, hex}).blocking(),
+    row(326, "copy_file_range", forward, {fd, file_offset(if_positive), fd, file_offset(if_positive), size, hex}).blocking(),
     row(327, "preadv2", forward, {fd, iovec_out(2), size, off, off, hex}).blocking().transferring(),
     row(328, "pwritev2", forward, {fd, iovec_in(2), size, off, off, hex}).blocking().transferring().awaiting(POLLOUT),
     row(332, "statx", forward, {dirfd, path, at_flags, hex, out(bytes(256))}).keeping_fds(),

@@ -82,7 +82,7 @@ inline constexpr Row memory_rows[] = {
     row(237, "mbind", memory_of, {address, size, num, address, size, hex}).by(place_mbind)
         .because(named_nodes),
     row(238, "set_mempolicy", forward, {num, in(at_most(4096, bits(2, -1))), size}),
-    row(239, "get_mempolicy", forward, {out(bytes(4)), out(at_most(4096, bits(2, -1))), size, address, hex})
+    row(239, "get_mempolicy", forward, {inout(bytes(4)), out(at_most(4096, bits(2, -1))), size, address, hex})
         .by(place_get_mempolicy),
     row(450, "set_mempolicy_home_node", memory_of, {address, size, size, hex}).because(named_nodes),
 
@@ -98,7 +98,7 @@ inline constexpr Row memory_rows[] = {
     row(228, "clock_gettime", cached, {num, out(bytes(16))})
         .allowed_when(steady_clocks).by(place_clock_gettime).because(told_clock).keeping_fds(),
     row(229, "clock_getres", forward, {num, out(bytes(16))}).allowed_when(named_clocks).by(place_clock_getres),
-    row(230, "clock_nanosleep", forward, {num, hex, timespec, in_maybe_out(bytes(16), even_failed())}).blocking()
+    row(230, "clock_nanosleep", forward, {num, hex, timespec, in_maybe_out(bytes(16), whole_if_changed)}).blocking()
         .noted_there().allowed_when(own_sleeps).stopped_if(cpu_sleeps).by(place_clock_nanosleep).because(homes_moment),
     row(318, "getrandom", local, {address, size, hex}),
     row(449, "futex_waitv", local, {address, uns, hex, address, num}).blocking()

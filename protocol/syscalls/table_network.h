@@ -12,21 +12,25 @@ constexpr Arg sockaddr_in_sized(uint8_t length) { return in(at_most(128, times_i
 constexpr Arg sockaddr_out_sized(uint8_t behind) {
     return out(at_most(4096, word_behind(behind)), written_behind(behind));
 }
+// Unlike read and write, these calls lower their count to MAX_RW_COUNT before they check the buffer's range.
+inline constexpr Size socket_bytes = at_most(0x7ffff000, times(2));
 inline constexpr Arg length_word = inout(bytes(4));
 // select's sets: the bits of descriptors below the count, in whole words. 1 << 20 descriptors are 128 KiB.
-inline constexpr Arg fd_set = inout(at_most(1u << 20, bits(0)));
-inline constexpr Arg timeout_left = in_maybe_out(bytes(16), even_failed());
+// The kernel leaves the words beyond the descriptor table alone: see note_descriptor_table.
+inline constexpr Arg fd_set = inout(at_most(1u << 20, bits(0)), {.written = WrittenBytes::changed, .base = 8});
+inline constexpr Arg timeout_left = in_maybe_out(bytes(16), whole_if_changed);
 inline constexpr Arg epoll_events = out(times_int(2, 12), result(12));
-inline constexpr Arg pollfds = inout(at_most(8u << 20, times_unsigned(1, 8)));
+inline constexpr Arg pollfds = inout(at_most(8u << 20, times_unsigned(1, 8)),
+                                     even_interrupted(only(WrittenBytes::poll_events)));
 
 inline constexpr Row network_rows[] = {
     row(41, "socket", forward, {domain, socket_type, num}).opening(),
     row(42, "connect", forward, {fd, sockaddr_in_sized(2), num}).blocking().awaiting(POLLOUT).keeping_fds(),
     row(43, "accept", forward, {fd, sockaddr_out_sized(2), length_word}).blocking().awaiting(POLLIN).opening(),
-    row(44, "sendto", forward, {fd, in(times(2)), size, message_flags, sockaddr_in_sized(5), num})
+    row(44, "sendto", forward, {fd, in(socket_bytes), size, message_flags, sockaddr_in_sized(5), num})
         .blocking().lowering(2).by(place_sendto).awaiting(POLLOUT).keeping_fds(),
     row(45, "recvfrom", forward,
-        {fd, out(times(2), result()), size, message_flags, sockaddr_out_sized(5), length_word})
+        {fd, out(socket_bytes, result()), size, message_flags, sockaddr_out_sized(5), length_word})
         .blocking().lowering(2).awaiting(POLLIN).keeping_fds(),
     row(46, "sendmsg", forward, {fd, message_in, message_flags}).blocking().by(place_sendmsg).awaiting(POLLOUT).keeping_fds(),
     row(47, "recvmsg", forward, {fd, message_out, message_flags}).blocking().awaiting(POLLIN),
@@ -35,7 +39,7 @@ inline constexpr Row network_rows[] = {
     row(50, "listen", forward, {fd, num}),
     row(51, "getsockname", forward, {fd, sockaddr_out_sized(2), length_word}),
     row(52, "getpeername", forward, {fd, sockaddr_out_sized(2), length_word}),
-    row(53, "socketpair", forward, {domain, socket_type, num, out(bytes(8))}).opening(),
+    row(53, "socketpair", forward, {domain, socket_type, num, inout(bytes(8))}).opening(),
     row(54, "setsockopt", forward, {fd, num, num, in(times_int(4)), num}).by(set_socket_options).keeping_fds(),
     row(55, "getsockopt", forward, {fd, num, num, hex, hex}).by(get_socket_options).keeping_fds(),
     row(288, "accept4", forward, {fd, sockaddr_out_sized(2), length_word, open_flags}).blocking().awaiting(POLLIN).opening(),

@@ -35,8 +35,10 @@ inline constexpr Row process_rows[] = {
 
     // Waiting for children, ids, groups, sessions.
     row(61, "wait4", forward, {pid, out(bytes(4), if_positive), wait_options, rusage_out}).blocking().keeping_fds(),
-    // Only parts of siginfo are written, and rusage only if there is a child: what was there before must stay.
-    row(247, "waitid", forward, {num, pid, inout(bytes(28)), wait_options, inout(bytes(144))}).blocking().keeping_fds(),
+    // The result does not tell whether a child was found, and only then is rusage written.
+    row(247, "waitid", forward,
+        {num, pid, out(bytes(28), even_failed(only(WrittenBytes::child_info))), wait_options, inout(bytes(144), whole_if_changed)})
+        .blocking().keeping_fds(),
     row(102, "getuid", forward).keeping_fds(),
     row(104, "getgid", forward).keeping_fds(),
     row(105, "setuid", forward, {id}).changing(rights),
@@ -59,8 +61,8 @@ inline constexpr Row process_rows[] = {
     row(122, "setfsuid", forward, {id}).changing(rights),
     row(123, "setfsgid", forward, {id}).changing(rights),
     row(124, "getsid", forward, {pid}),
-    row(125, "capget", forward, {in_maybe_out(bytes(8), even_failed()), inout(bytes(24))}),
-    row(126, "capset", forward, {in_maybe_out(bytes(8), even_failed()), in(bytes(24))}).changing(rights),
+    row(125, "capget", forward, {in_maybe_out(bytes(8)), inout(bytes(24))}),
+    row(126, "capset", forward, {in_maybe_out(bytes(8)), in(bytes(24))}).changing(rights),
     row(424, "pidfd_send_signal", forward, {fd, signo, siginfo_in, hex}).changing(signals),
     row(434, "pidfd_open", forward, {pid, hex}).opening(),
     row(438, "pidfd_getfd", forward, {fd, fd, hex}).opening(),
@@ -93,7 +95,7 @@ inline constexpr Row process_rows[] = {
     row(251, "ioprio_set", forward, {num, pid, hex}).changing(scheduling),
     row(252, "ioprio_get", forward, {num, pid}),
     // With E2BIG the kernel tells its own size in the first word.
-    row(314, "sched_setattr", forward, {pid, in_maybe_out(at_most(4096, total_inside(48)), even_failed()), hex})
+    row(314, "sched_setattr", forward, {pid, in_maybe_out(at_most(4096, total_inside(48))), hex})
         .changing(scheduling),
     row(315, "sched_getattr", forward, {pid, inout(at_most(4096, times_unsigned(2))), uns, hex}),
 
@@ -120,7 +122,7 @@ inline constexpr Row process_rows[] = {
     row(36, "getitimer", forward, {num, itimer_out}).by(place_itimer),
     row(37, "alarm", forward, {uns}),
     row(38, "setitimer", forward, {num, itimer_in, itimer_out}).by(place_itimer),
-    row(222, "timer_create", forward, {num, in(bytes(64)), out(bytes(4))}),
+    row(222, "timer_create", forward, {num, in(bytes(64)), inout(bytes(4))}),
     row(223, "timer_settime", cached, {num, hex, itimer_in, itimer_out}).because(cpu_timers),
     row(224, "timer_gettime", cached, {num, itimer_out}).because(cpu_timers),
     row(225, "timer_getoverrun", cached, {num}).because(cpu_timers),

@@ -39,11 +39,9 @@ inline constexpr Row system_rows[] = {
     row(444, "landlock_create_ruleset", forward, {in(at_most(4096, times(1))), size, hex}),
     row(445, "landlock_add_rule", forward, {fd, command, hex, hex}).by(landlock_rules),
     row(446, "landlock_restrict_self", forward, {fd, hex}).changing(rights),
-    row(459, "lsm_get_self_attr", forward,
-        {uns, inout(word_behind(2), written_behind(2)), inout(bytes(4), even_failed()), hex}),
+    row(459, "lsm_get_self_attr", forward, {uns, inout(word_behind(2)), inout(bytes(4)), hex}),
     row(460, "lsm_set_self_attr", forward, {uns, in(at_most(4096, times_unsigned(2))), uns, hex}),
-    row(461, "lsm_list_modules", forward,
-        {out(word_behind(1), written_behind(1)), inout(bytes(4), even_failed()), hex}),
+    row(461, "lsm_list_modules", forward, {out(word_behind(1), written_behind(1)), inout(bytes(4)), hex}),
     row(470, "listns", forward, {in(at_most(4096, total_inside(24))), out(times(2, 8), result(8)), size, hex}),
 
     row(206, "io_setup", home, {uns, address}).because(asynchronous),

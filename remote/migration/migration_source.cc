@@ -418,6 +418,7 @@ static ThreadState state_of(GuestThread& t) {
     end_what_never_began(t, s.regs);                   // or home knows better
     t.process->memory.through(t.tid);
     if (s.regs.orig_rax == SYS_restart_syscall) s.regs.orig_rax = resumed_call(s.regs, t.process->memory).value_or(SYS_restart_syscall);
+    write_outputs_of_interrupted_call(t, s.regs);
     abort_restartable_sequence(s, t.process->memory);
     if (auto& area = t.unregistered_rseq; area.address) s.rseq = area.address, s.rseq_size = area.size, s.rseq_signature = area.signature;
     return s;

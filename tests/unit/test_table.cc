@@ -1,6 +1,7 @@
 #include "protocol/syscalls/judges.h"
 #include "protocol/syscalls/table.h"
 #include <csignal>
+#include "protocol/syscalls/written_runs.h"
 #include <doctest/doctest.h>
 #include <fstream>
 #include <linux/sched.h>
@@ -71,7 +72,7 @@ static void check_arguments(std::string_view name, const Args& args) {
         if (a.back.rule == BackRule::word_behind) CHECK(a.back.argument > i);
         if (a.size.rule == SizeRule::inside) CHECK(a.size.base >= a.size.offset + a.size.width);
         if (a.size.rule == SizeRule::total_inside) CHECK(a.size.base >= a.size.offset + 4u);
-        if (a.back.rule == BackRule::changed) CHECK(a.direction == Direction::inout);
+        if (needs_former_content(a.back.written)) CHECK(a.direction >= Direction::inout);
     }
 }
 

@@ -8,6 +8,7 @@
 #include "protocol/base/dirents.h"
 #include "protocol/base/file_systems.h"
 #include "protocol/metadata/container_paths.h"
+#include "protocol/syscalls/written_runs.h"
 #include "remote/base/debug.h"
 #include "remote/files/cache/descriptor_calls.h"
 #include "remote/files/cache/metadata_cache.h"
@@ -157,8 +158,10 @@ CallOutcome FileCalls::list(Thread& t, const GuestCall& call, OpenFile& file) {
     for (auto entry = entry_at(rest, 0); entry.bytes && bytes + entry.bytes <= static_cast<uint32_t>(call.args[2]);
          entry = entry_at(rest, bytes))
         bytes += entry.bytes, next = entry.next;
-    if ((bytes == 0 && !rest.empty()) || t.process->memory.write(GuestAddr(call.args[1]), rest.first(bytes)) != bytes)
-        return {};
+    std::vector<MemoryPiece> pieces;
+    for (auto run : written_runs(WrittenBytes::dirents, rest.first(bytes)))
+        pieces.push_back({.to = GuestAddr(call.args[1] + run.offset), .bytes = rest.subspan(run.offset, run.bytes)});
+    if ((bytes == 0 && !rest.empty()) || t.process->memory.write_pieces(pieces) != pieces.size()) return {};
     if (*file.offset == 0 && !is_system_path(inner_path_of(file.cached->path)))
         one_way_.tell_message(cache::NoteListed{{file.cached->pin, t.tid, descriptor_in(call)}});
     *file.offset += static_cast<int64_t>(bytes);

@@ -300,6 +300,7 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     if (!p.handlers.contains(signal) && !(TaskStatus(t.tid).mask("SigCgt") & bit(signal))) return injector_.resume(t, {PTRACE_CONT, signal});
     t.made_again = {};  // The next call at that site may be on another file, which never gives EINTR.
     if (leave_clock_call(regs, p.vdsos.ours.start, p.memory)) tracee::set_registers(t.tid, regs);
+    write_outputs_of_interrupted_call(t, regs);
     hide_stub_from_handler(t, regs);
     t.entering_handler = signal;
     injector_.resume(t, {PTRACE_SINGLESTEP, signal});
@@ -335,6 +336,15 @@ bool begin_again_what_never_began(GuestThread& t, user_regs_struct& regs, const 
     bool had_begun = again.interrupted && again.nr == nr && again.rip + 2 == regs.rip && !waits_for_child(nr, args, met);
     regs.rax = static_cast<uint64_t>(-int64_t{had_begun ? again.interrupted : restart_of_not_begun(t, nr, args)});
     return true;
+}
+
+// There are many ways on which a call ends with EINTR without having reached home's kernel.
+void write_outputs_of_interrupted_call(GuestThread& t, const user_regs_struct& regs) {
+    auto code = -static_cast<int64_t>(regs.rax);
+    bool may_end = code == EINTR || (begins_again(code) && code != abi::kErestartNoIntr);
+    if (static_cast<int64_t>(regs.orig_rax) < 0 || !may_end) return;
+    t.process->memory.through(t.tid);
+    apply_interruption(static_cast<uint32_t>(regs.orig_rax), call_arguments(regs), t.process->memory);
 }
 
 // ---- masks ----

@@ -2,6 +2,8 @@
 #include "protocol/base/descriptor_io.h"
 #include "protocol/base/kernel_abi.h"
 #include <algorithm>
+#include <climits>
+#include <ranges>
 #include <fcntl.h>
 #include <fmt/core.h>
 #include <sys/ioctl.h>
@@ -42,6 +44,25 @@ bool ProcessMemory::take_is_gone() {
 
 size_t ProcessMemory::write(GuestAddr to, View in) {
     return moved(process_vm_writev, tid_, const_cast<std::byte*>(in.data()), to.value, in.size());
+}
+
+size_t ProcessMemory::write_pieces(std::span<const MemoryPiece> pieces) {
+    if (pieces.size() < 2) return GuestMemory::write_pieces(pieces);
+    size_t done = 0;
+    for (auto batch : pieces | std::views::chunk(IOV_MAX)) {
+        std::vector<iovec> ours, theirs;
+        for (const auto& [to, bytes] : batch) {
+            ours.push_back({const_cast<std::byte*>(bytes.data()), bytes.size()});
+            theirs.push_back({reinterpret_cast<void*>(to.value), bytes.size()});
+        }
+        auto left = process_vm_writev(tid_.value, ours.data(), ours.size(), theirs.data(), theirs.size(), 0);
+        for (const auto& piece : batch) {
+            left -= std::ssize(piece.bytes);
+            if (left < 0) return done;
+            ++done;
+        }
+    }
+    return done;
 }
 
 bool ProcessMemory::write_forced(GuestAddr to, View in) {

@@ -19,6 +19,7 @@ public:
 
     size_t read(GuestAddr from, std::span<std::byte> out) override;
     size_t write(GuestAddr to, View in) override;
+    size_t write_pieces(std::span<const MemoryPiece>) override;
     size_t writable(GuestAddr at, size_t bytes) override;
 
     // The node's file that is mapped at this address, if any.

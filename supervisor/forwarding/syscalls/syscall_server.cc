@@ -10,6 +10,7 @@
 #include <csignal>
 #include <ctime>
 
+#include "loader/os/task_status.h"
 #include "protocol/base/kernel_abi.h"
 #include "protocol/base/clocks.h"
 #include "protocol/syscalls/judges.h"
@@ -50,6 +51,11 @@ bool has_slow_work(const DeputyThread& t) {
     return !p.emptying.empty() || p.still_watched || p.coming_ahead || t.call.aside();
 }
 
+// No descriptor table has fewer places than the first word of a set has bits.
+bool has_long_sets(const CallHead& head) {
+    return (head.nr == SYS_select || head.nr == SYS_pselect6) && static_cast<int>(head.args[0]) > NFDBITS;
+}
+
 // A client that waits for each answer, a server for each request: to watch them at it would keep all others waiting.
 bool waited_last_time(const DeputyThread& t, const CallHead& head) {
     return may_block(head.nr, head.args) && t.waited.nr == head.nr && t.waited.first == head.args[0];
@@ -73,6 +79,7 @@ CallVerdict SyscallServer::run_in_deputy(IncomingCall& incoming) {
         return verdict::Taken{};
     }
     active.call = std::move(*call);
+    if (has_long_sets(head)) note_descriptor_table(active.call, TaskStatus(t.tid).number("FDSize").value_or(0));
     if (auto why = mappings_.why_only_at_home(t, active.call); !why.empty()) return verdict::SendHome{std::string(why)};
     if (setup_.trace_file) active.text = format_call(head, body);
     if (head.nr == SYS_execve || head.nr == SYS_execveat) {

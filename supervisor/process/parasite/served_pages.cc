@@ -26,7 +26,10 @@ public:
     size_t read(GuestAddr, std::span<std::byte> out) override { return out.size(); }
     size_t writable(GuestAddr, size_t bytes) override { return bytes; }
     size_t write(GuestAddr to, View in) override {
-        if (served_.touches(to.value, in.size()) && ops.size() < kEnoughOperations)
+        // A reply may have hundreds of pieces in one page.
+        const std::pair pages{to.value / kPage, (to.value + in.size() - 1) / kPage};
+        const bool is_new = std::exchange(last_pages_, pages) != pages;
+        if (is_new && served_.touches(to.value, in.size()) && ops.size() < kEnoughOperations)
             ops.push_back(copying_pages(to.value, in.size()));
         return in.size();
     }
@@ -34,6 +37,7 @@ public:
 
 private:
     const ServedPages& served_;
+    std::pair<uint64_t, uint64_t> last_pages_;
 };
 
 }  // namespace
