@@ -58,6 +58,7 @@ endforeach
 
 # Whole programs, compared with what they do natively (tests/README.md).
 subdir('guests')
+subdir('call_table')
 subdir('holds')
 runner = files('run')
 run_arguments = ['--build', meson.project_build_root()]

@@ -32,7 +32,8 @@ def build_tools(directory):
     programs = pathlib.Path(__file__).with_name("programs")
     subprocess.run(["cc", "-O1", "-shared", "-fPIC", programs / "library.c", "-o", directory / "library.so"],
                    check=True)
-    subprocess.run(["cc", "-O1", programs / "stopwatch.c", "-o", directory / "stopwatch"], check=True)
+    for name in "stopwatch", "outputs":
+        subprocess.run(["cc", "-O1", programs / f"{name}.c", "-o", directory / name], check=True)
     subprocess.run(["cc", "-xc", "-static", "-nostdlib", "-", "-o", directory / "program"], input=PROGRAM, text=True,
                    check=True)
     for version in range(PROGRAMS):

@@ -32,6 +32,11 @@ def cpu_clocks(disturbances):
     return [disturbances.departure(), do(FIRST, *asks), *disturbances.maybe(), do(FIRST, "run $tools/stopwatch")]
 
 
+def call_outputs(disturbances):
+    return [disturbances.departure(), do(FIRST, "run $tools/outputs"), *disturbances.maybe(),
+            do(FIRST, "run $tools/outputs")]
+
+
 def pool_workers(disturbances):
     """A large process that shares a semaphore has its writes tracked from its arrival, before its first checkpoint."""
     chance, child = disturbances.chance, CHILDREN[0]
@@ -65,6 +70,7 @@ def subjects_of(seed, place, recover):
               busy_pipes: seed % 7 in (1, 6) and recover == "off",
               own_tables: seed % 11 == 8,
               cpu_clocks: seed % 13 == 2,
+              call_outputs: seed % 13 == 4,
               moved_descriptors: seed % 7 in (2, 5),
               pool_workers: seed % 7 == 0 and recover == "auto"}
     return [subject for subject, is_wanted in wanted.items() if is_wanted]
