@@ -78,7 +78,7 @@ bool enters_namespace_of_node(const DeputyThread& t, const CallHead& head) {
     if (head.args[1]) return false;
     const auto space = borrow_descriptor(t, static_cast<int>(head.args[0]));
     if (!space || MountView().of_descriptor(space->get()).is_served) return false;
-    struct statfs system {};
+    struct statfs system{};
     if (fstatfs(space->get(), &system) < 0 || system.f_type != NSFS_MAGIC) return false;
     return static_cast<uint64_t>(ioctl(space->get(), NS_GET_NSTYPE)) & kNamespacesOfTheNode;
 }
@@ -317,7 +317,7 @@ CallVerdict SyscallServer::end_at_size_limit(IncomingCall& call) {
     const auto limit = limit_of(call.thread.process->pid, RLIMIT_FSIZE).rlim_cur;
     if (limit == RLIM_INFINITY) return verdict::Pass{};
     const auto file = borrow_descriptor(call.thread, static_cast<int>(head.args[0]));
-    struct stat facts {};
+    struct stat facts{};
     if (!file || !cached_stat(file->get(), facts) || !S_ISREG(facts.st_mode)) return verdict::Pass{};
     const auto offset = head.nr == SYS_write ? lseek(file->get(), 0, SEEK_CUR) : static_cast<off_t>(head.args[3]);
     if (std::cmp_less(offset, limit)) return verdict::Pass{};
@@ -364,6 +364,8 @@ CallVerdict SyscallServer::run_special_call(IncomingCall& call) {
         case SYS_clone:
             if (auto can = head.args[0] & CLONE_THREAD ? Status() : may_have_descriptor(t.process->pid); !can)
                 return verdict::SendHome{can.error().what};
+            if (t.process->threads.size() >= SlotMemory::kMaxSlots)
+                return verdict::SendHome{"a deputy has no room for more threads"};
             start_clone(t, head, from);
             return verdict::Taken{};
         case SYS_exit:
@@ -413,7 +415,7 @@ CallVerdict SyscallServer::serve_proc_file(IncomingCall& call) {
     auto& [t, head, from, body, reads_file] = call;
     if (!row_of(head.nr).transfers || head.nr == SYS_pwritev2) return verdict::Pass{};
     const auto file = get_descriptor(t.process->pidfd.get(), t.process->pid, static_cast<int>(head.args[0]));
-    struct stat facts {};
+    struct stat facts{};
     if (!file || !cached_stat(file.get(), facts) || !S_ISREG(facts.st_mode)) return verdict::Pass{};
     if (!is_in_proc(file.get(), facts))
         reads_file = head.nr == SYS_read || head.nr == SYS_pread64;
