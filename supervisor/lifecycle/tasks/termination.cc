@@ -200,8 +200,7 @@ void Termination::end_like_guest(Process& p, int status) {
     if (is_no_deputy_yet(p)) return p.state.doom({.status = status});  // see thread_ready
     p.state.begin_exit();
     if (p.watch.forces_exit) status = W_EXITCODE(kExitOurFailure, 0);
-    if (WIFEXITED(status))
-        return injector_.run_now(p, {op(SYS_exit_group, {exit_code_of(p, WEXITSTATUS(status))})});
+    if (WIFEXITED(status)) return injector_.run_now(p, {op(SYS_exit_group, {exit_code_of(p, WEXITSTATUS(status))})});
     if (WTERMSIG(status) == SIGKILL && p.ids.is_init()) return void(kill(p.pid.value, SIGKILL));
     // Dying of a signal: its default action in a deputy whose mask lets it through. `ending` lets it pass.
     auto signal = static_cast<uint64_t>(WTERMSIG(status));
