@@ -438,7 +438,11 @@ void MigrationSource::collect_pending(Process& p, Image& image) {
     for (pid_t tid : p.threads) {                      // in the order in which they would be handled
         auto& t = *guests_.thread(HomeTid(tid));
         for (auto& s : t.undelivered) image.pending.push_back(s);
-        for (auto& info : queued_signals(t.tid, SignalQueue::of_thread)) add(t.tid, info);
+        // Our interrupt can overtake a fault, such as that of a trapped CPUID. The kernel never leaves a fault blocked.
+        uint64_t blocked = 0;
+        tracee::signal_mask(t.tid, blocked);
+        for (auto& info : queued_signals(t.tid, SignalQueue::of_thread))
+            if (!is_fault(info) || (blocked & bit(info.si_signo))) add(t.tid, info);
     }
     for (auto& info : queued_signals(HomeTid(*p.threads.begin()), SignalQueue::of_process)) add(HomeTid(), info);
     p.signals.clear();                                 // what the kernel doesn't have, nobody waits for
