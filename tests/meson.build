@@ -123,7 +123,7 @@ test('generated job with placed forks', python, depends: omxsup, suite: ['differ
 test('generated jobs with all fixed seeds', python, depends: omxsup, suite: ['soak', 'differential'], timeout: 2400,
   args: differential + ['--seeds=0-30', '--all-paths'])
 foreach job : ['checkpoints-in-a-long-write', 'input-changed-in-the-same-second', 'long-write-under-always',
-  'fork-returns-to-a-base-without-guests', 'closed-mapping-with-own-pids']
+  'fork-returns-to-a-base-without-guests', 'closed-mapping-with-own-pids', 'link-changed-in-the-same-second']
   test('replay of ' + job, python, depends: omxsup, suite: 'differential', timeout: 300,
     args: differential + ['--shrink=0', '--replay', files('differential/replays' / job + '.job')])
 endforeach

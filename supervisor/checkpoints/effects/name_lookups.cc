@@ -42,9 +42,9 @@ UniqueFd find_anywhere(const std::string& path, LastLink last) {
     return find_below(UniqueFd(open(root.c_str(), O_PATH | O_CLOEXEC)).get(), inner, last, 0);
 }
 
-std::string link_target_of(int file) {
+std::string link_target_of(int file, const char* path = "") {
     std::string target(PATH_MAX, '\0');
-    target.resize(static_cast<size_t>(std::max<ssize_t>(readlinkat(file, "", target.data(), target.size()), 0)));
+    target.resize(static_cast<size_t>(std::max<ssize_t>(readlinkat(file, path, target.data(), target.size()), 0)));
     return target;
 }
 
@@ -67,6 +67,7 @@ NameLookups::Found NameLookups::found_in(const struct stat& facts) const {
     return found;
 }
 
+// A link that is made anew can get the inode, the size and the time of the old one, so its target counts too.
 std::optional<NameLookups::Found> NameLookups::look(const Name& name, MountView& mounts) const {
     struct stat facts{};
     if (const auto [root, inner] = split_at_root(name.path); root != "/") {
@@ -74,10 +75,17 @@ std::optional<NameLookups::Found> NameLookups::look(const Name& name, MountView&
         const auto file = directory ? find_below(directory.get(), inner, name.last, RESOLVE_CACHED) : UniqueFd();
         if (!file && errno == ENOENT) return Found();
         if (file && mounts.of_descriptor(file.get()).is_served) return std::nullopt;
-        if (file && cached_stat(file.get(), facts)) return found_in(facts);
+        if (file && cached_stat(file.get(), facts)) {
+            auto found = found_in(facts);
+            if (S_ISLNK(found.mode)) found.link_target = link_target_of(file.get());
+            return found;
+        }
     }
-    if (stat_without_event(name.path, facts, mounts, name.last)) return found_in(facts);
-    return errno == kServed ? std::nullopt : std::optional(Found());
+    if (!stat_without_event(name.path, facts, mounts, name.last))
+        return errno == kServed ? std::nullopt : std::optional(Found());
+    auto found = found_in(facts);
+    if (S_ISLNK(found.mode)) found.link_target = link_target_of(AT_FDCWD, name.path.c_str());
+    return found;
 }
 
 bool NameLookups::is_own_link(HomePid reader, const Name& name) const {
@@ -104,6 +112,10 @@ void NameLookups::add(HomePid reader, const Lookup& lookup) {
     if (former && !tells_more && (record.is_for_a_change || lookup.exists == former->exists)) return;
     if (lookup.facts) {
         record.found = found_in(*lookup.facts);
+        if (S_ISLNK(record.found.mode)) {
+            MountView mounts{HomeTid(reader.value)};
+            record.found.link_target = look(lookup.name, mounts).value_or(Found()).link_target;
+        }
     } else if (lookup.exists != false) {
         MountView mounts{HomeTid(reader.value)};
         const auto found = look(lookup.name, mounts);

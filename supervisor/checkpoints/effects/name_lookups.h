@@ -69,7 +69,7 @@ private:
         FileId id{};  // It is zero if it is not known.
         mode_t mode = 0;
         int64_t bytes = 0, mtime_ns = 0;         // Only of a regular file or a link.
-        std::optional<std::string> link_target;  // Only if the id is not known at first.
+        std::optional<std::string> link_target;  // Of a served link, only if a call has told it.
 
         bool operator==(const Found&) const = default;
     };
