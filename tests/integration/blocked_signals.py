@@ -57,8 +57,9 @@ class Saver:
         self.job = ctx.start(ctx.stage.words("remote", [program, how]))
         self.address = int(read_line(self.job.stdout.fileno(), ctx.stage.timeout_s))
 
-    def _memory(self):
-        file = open(f"/proc/{guest_of(self.job.pid)}/mem", "r+b", buffering=0)
+    def _memory(self, is_home=False):
+        """The former guest of a process that has come home may still be dying."""
+        file = open(f"/proc/{self.job.pid if is_home else guest_of(self.job.pid)}/mem", "r+b", buffering=0)
         file.seek(self.address)
         return file
 
@@ -85,9 +86,9 @@ class Saver:
         except OSError:  # The guest has just ended.
             return False
 
-    def finish(self, wanted):
+    def finish(self, wanted, is_home=False):
         if not processes.has_ended(self.job.pid):
-            with self._memory() as memory:
+            with self._memory(is_home) as memory:
                 memory.write(b"\2")
         ended = self.ctx.end(self.job)
         self.ctx.expect(ended == wanted, f"{self.how}: {ended}")
@@ -109,7 +110,7 @@ def case_a_blocked_fatal_signal_comes_home_with_its_handler(ctx):
     saver.enter_handler()
     saver.terminate()
     ask(ctx, "migrate", saver.job.pid, "home")
-    saver.finish(SAVED)
+    saver.finish(SAVED, is_home=True)
 
 
 class TerminateAt(Plan):
@@ -137,7 +138,7 @@ def case_a_fatal_signal_meets_the_migration_of_a_handler_that_blocks_it(ctx):
             saver.enter_handler()
             refusal = mover.move(supervisor_of(saver.job.pid), saver.job.pid, mover.HOME, ctx.stage.timeout_s)
             ctx.expect(refusal == "" and plan.has_sent, f"{event}: it did not move: {refusal}")
-            saver.finish(SAVED)
+            saver.finish(SAVED, is_home=True)
 
 
 def case_a_fatal_signal_ends_a_busy_guest_whatever_becomes_of_its_node(ctx):

@@ -78,7 +78,7 @@ def case_a_guest_stays_until_it_has_learnt_of_a_failed_write(ctx):
     job.gives("os.execv('/bin/true', ['true'])", "EIO")
     job.gives("os.close(f)", "EFBIG")
     script.call("migrate", job.pid, "home")
-    script.ends(job.process, 0, err="/out is incomplete", given=b"")
+    script.ends(job.process, 125, err="/out is incomplete", given=b"")
 
 
 @contextlib.contextmanager
