@@ -3,6 +3,29 @@ import signal
 
 from interface import Script
 from proc_texts import Evaluator
+from programs import compiled
+
+MEETS_ITS_LIMIT = r"""
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+static volatile int code;
+static void note(int number, siginfo_t *info, void *context) { code = info->si_code ? info->si_code : -1; }
+int main(int argc, char **argv) {
+    struct rlimit limit = {1, RLIM_INFINITY};
+    sigaction(SIGXCPU, &(struct sigaction){.sa_sigaction = note, .sa_flags = SA_SIGINFO}, 0);
+    setrlimit(RLIMIT_CPU, &limit);
+    while (clock() < CLOCKS_PER_SEC / 2)
+        for (volatile int i = 0; i < 1000000; i++) {}
+    if (!strcmp(argv[1], "home")) syscall(SYS_io_uring_setup, 0, 0);
+    while (!code) {}
+    getrlimit(RLIMIT_CPU, &limit);
+    printf("from the kernel: %d, soft limit: %lu\n", code == SI_KERNEL, limit.rlim_cur);
+}"""
 
 
 def start_on_node(script):
@@ -29,6 +52,23 @@ def case_a_lifted_cpu_limit_sends_no_signal(ctx):
     job.gives(computing_until(1.3), True)
     job.gives("signal.sigpending()", set())
     script.ends(job.process, 0)
+
+
+def case_a_cpu_limit_that_is_lifted_from_outside_sends_no_signal(ctx):
+    script = Script(ctx)
+    job = start_on_node(script)
+    limit(job, 1)
+    job.gives("signal.pthread_sigmask(signal.SIG_SETMASK, []) and None", None)
+    ctx.run_beside(["prlimit", f"--pid={job.pid}", "--cpu=unlimited"])
+    job.gives(computing_until(1.3), True)
+    script.ends(job.process, 0)
+
+
+def case_a_soft_cpu_limit_moves_on_wherever_it_is_reached(ctx):
+    program = compiled(ctx, MEETS_ITS_LIMIT, "-w")
+    for where in "node", "home":
+        ended = ctx.run(ctx.stage.words("remote", [program, where]))
+        ctx.expect(ended == (0, b"from the kernel: 1, soft limit: 2\n", b""), f"{where}: {ended}")
 
 
 def case_a_cpu_limit_that_is_set_at_home_counts_the_time_on_nodes(ctx):

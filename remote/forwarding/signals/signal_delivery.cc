@@ -115,7 +115,7 @@ void SignalDelivery::on_signal(const SignalFrame& from_home) {
     if (!p && clones_.is_cloning()) early_.push_back({frame.pid, [this, frame] { on_signal(frame); }});
     if (!p || p->killed) return;
     if (p->arrival) return p->arrival->signals.push_back(frame);
-    bool times_all = frame.info.si_code == SI_TIMER && frame.info.si_timerid < 0;
+    bool times_all = stands_for_kernels(frame.info);
     if (times_all && p->threads.size() > 1) frame.tid = who_is_timed(*p, signal);
     else if (frame.info.si_code != SI_TKILL) frame.tid = who_takes(*p, frame.tid, signal);
     if (times_all) as_the_kernels(frame.info);
@@ -273,6 +273,10 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
     if (!from_home && is_for_node_only(p, info)) {
         bool may_have_merged = p.container && p.last_signal.contains(signal);
         if (is_stop_signal(signal) && !may_have_merged) link_.send(FrameType::ending, 0, View());
+        return injector_.resume(t);
+    }
+    if (!from_home && signal == SIGXCPU && info.si_code == SI_KERNEL) {
+        link_.send(FrameType::raise, 0, soft_limit_claim(p));
         return injector_.resume(t);
     }
     if (from_home) {

@@ -57,12 +57,18 @@ siginfo_t timer_signal(int32_t id, const CpuTimer& timer) {
 
 }  // namespace
 
-void as_the_kernels(siginfo_t& info) {
-    if (info.si_code != SI_TIMER || info.si_timerid >= 0) return;
-    int signal = info.si_signo;
-    info = {};
-    info.si_signo = signal;
-    info.si_code = SI_KERNEL;
+// The kernel has moved its limit on by a second.
+SignalFrame soft_limit_claim(const GuestProcess& p) {
+    rlimit limit{};
+    prlimit(p.pid.value, RLIMIT_CPU, nullptr, &limit);
+    const bool is_set = limit.rlim_cur > 0 && limit.rlim_cur != RLIM_INFINITY;
+    return {p.pid, HomeTid(), soft_limit_signal(is_set ? static_cast<int>(limit.rlim_cur - 1) : 0)};
+}
+
+// The limit's timer expires at whole seconds of the time on all machines.
+static SignalFrame claim_of_limit_timer(const GuestProcess& p, uint64_t here_ns) {
+    const uint64_t used_ns = here_ns + p.cpu.home_ns + p.cpu.earlier.total_us() * 1000;
+    return {p.pid, HomeTid(), soft_limit_signal(static_cast<int>((used_ns + kTimerSecondNs / 2) / kTimerSecondNs))};
 }
 
 namespace {
@@ -214,7 +220,9 @@ std::optional<uint64_t> Timekeeper::look_at(Process& p, int32_t id, CpuTimer& ti
     if (*now >= *timer.expires_ns) {
         uint64_t missed = timer.interval_ns ? (*now - *timer.expires_ns) / timer.interval_ns : 0;
         timer.overrun = static_cast<int>(std::min<uint64_t>(missed, kMaxOverrun));
-        if (timer.notify.sigev_notify != SIGEV_NONE)
+        if (id == limit_timer(SIGXCPU))
+            link_.send(FrameType::raise, 0, claim_of_limit_timer(p, *now));
+        else if (timer.notify.sigev_notify != SIGEV_NONE)
             link_.send(FrameType::raise, 0, SignalFrame{p.pid, timer.thread, timer_signal(id, timer)});
         if (timer.interval_ns) *timer.expires_ns += (missed + 1) * timer.interval_ns;
         else timer.expires_ns.reset();

@@ -70,6 +70,8 @@ private:
 };
 
 void note_sleep(GuestThread&, uint32_t nr, const CallArgs&);
+// For a SIGXCPU from the node's kernel. It asks home to raise one if the guest's present limit calls for that.
+SignalFrame soft_limit_claim(const GuestProcess&);
 void note_futex_wait(GuestThread&);
 void rest_of_sleep(const GuestThread&, ThreadState&);
 void note_held_wait(GuestThread&);

@@ -1,5 +1,6 @@
 // A POSIX timer on a CPU clock. At home it has its number and is never set; what it measures happens here.
 #pragma once
+#include "protocol/wire/cpu_signals.h"
 #include "remote/base/cpu_time.h"
 #include <csignal>
 
@@ -15,12 +16,5 @@ struct CpuTimer {
     uint64_t seen_ns = 0;                        // the clock when it was last looked at …
     unsigned idle_looks = 0;                     // … and how often in a row it had not moved
 };
-
-// setitimer's are kept among the others, by numbers that home's kernel gives to none. As those of a signal that home has
-// been asked to raise they come back, since nobody may raise a signal in the kernel's name; the worker puts that right.
-constexpr int32_t interval_timer(int32_t which) { return -1 - which; }
-// So is what is left of a limit of CPU time, of a process that has used some before it came here.
-constexpr int32_t limit_timer(int32_t signal) { return -64 - signal; }
-void as_the_kernels(siginfo_t&);
 
 }  // namespace omx

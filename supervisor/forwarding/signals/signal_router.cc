@@ -17,6 +17,7 @@
 #include "protocol/base/masks.h"
 #include "protocol/syscalls/judges.h"
 #include "protocol/wire/fatal_signal.h"
+#include "supervisor/base/os/soft_cpu_limit.h"
 #include "supervisor/base/slow_io/parcel.h"
 #include "supervisor/base/slow_io/tracee_memory.h"
 #include "supervisor/checkpoints/guard/protections.h"
@@ -219,6 +220,11 @@ static bool interrupts_nothing(const DeputyThread& t) {
     return has_ended && is_64_bit(regs) && (regs.rip < vdsos->ours.start || regs.rip >= vdsos->ours.end);
 }
 
+static void show_as_the_kernels(HomeTid tid, siginfo_t info) {
+    as_the_kernels(info);
+    tracee::set_signal_info(tid, info);
+}
+
 void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
     int signal = info.si_signo;
     auto& t = *table_.thread(tid);
@@ -232,6 +238,7 @@ void SignalRouter::on_signal(HomeTid tid, const siginfo_t& info) {
         if (spares_init) return wait_on_at_home(t), go_on_at_home(p, tid);
         if (signal == SIGCHLD && interrupts_nothing(t)) return t.interrupted_at = {}, go_on_at_home(p, tid, signal);
         if (holds_trap_until_all_are_home(p, tid, signal)) return;
+        if (stands_for_kernels(info)) show_as_the_kernels(tid, info);
         auto meaning = disposition(p, signal);
         if (meaning == Disposition::handled && (!leave_checks_before_handler(t, info) || reads_clock_first(t, signal))) return;
         if (meaning == Disposition::fatal && dies_when_all_are_home(p, tid, signal)) return;
@@ -436,6 +443,7 @@ void SignalRouter::on_raise(const SignalFrame& f) {
     auto p = table_.process(f.pid);
     if (f.info.si_code != SI_TIMER) return session_.link_lost({"the node wants to raise a signal that is no timer's"});
     if (!p || !p->state.is_remote() || p->state.is_exiting()) return;
+    if (f.info.si_timerid == limit_timer(SIGXCPU)) return enforce_soft_cpu_limit(f.pid, static_cast<uint32_t>(f.info.si_int));
     if (auto* guest = protections_.find(f.pid); guest && guest->epoch)
         guest->epoch->for_each_point([&](auto& point) { point.signals.note_cpu_timer(f.info); });
     int signal = f.info.si_signo;

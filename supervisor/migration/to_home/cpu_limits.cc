@@ -8,6 +8,7 @@
 #include "loader/image/cpu_timers.h"
 #include "protocol/base/time_units.h"
 #include "supervisor/base/os/home_clocks.h"
+#include "supervisor/base/os/soft_cpu_limit.h"
 #include "supervisor/process/records/process_table.h"
 
 namespace omx {
@@ -16,18 +17,6 @@ namespace {
 // Nothing announces a new limit, so the pause is never longer than a limit's unit.
 constexpr std::chrono::nanoseconds kShortestLimitPause = std::chrono::milliseconds(20),
                                    kLongestLimitPause = std::chrono::seconds(1);
-
-// The kernel, too, moves the soft limit on, so that the signal comes once a second.
-void pass_soft_limit(HomePid pid, const rlimit& seen, rlim_t used_s) {
-    const rlimit next{.rlim_cur = used_s + 1, .rlim_max = seen.rlim_max};
-    rlimit replaced{};
-    if (prlimit(pid.value, RLIMIT_CPU, &next, &replaced) < 0) return;
-    const bool has_just_changed = replaced.rlim_cur != seen.rlim_cur || replaced.rlim_max != seen.rlim_max;
-    if (has_just_changed)
-        prlimit(pid.value, RLIMIT_CPU, &replaced, nullptr);
-    else
-        kill(pid.value, SIGXCPU);
-}
 
 // Returns the pause until the next look. The process can reach its limit no sooner than with all its threads running.
 std::chrono::nanoseconds enforce_cpu_limit(const DeputyProcess& p) {
@@ -39,8 +28,8 @@ std::chrono::nanoseconds enforce_cpu_limit(const DeputyProcess& p) {
     const auto used_s = static_cast<rlim_t>(std::chrono::floor<std::chrono::seconds>(*used).count());
     if (used_s >= limit.rlim_max)
         kill(p.pid.value, SIGKILL);
-    else if (used_s >= limit.rlim_cur)
-        pass_soft_limit(p.pid, limit, used_s);
+    else
+        enforce_soft_cpu_limit(p.pid, used_s);
     const std::chrono::seconds next(std::clamp<rlim_t>(limit.rlim_cur, used_s + 1, used_s + 1 + p.threads.size()));
     return std::clamp((next - *used) / std::ssize(p.threads), kShortestLimitPause, kLongestLimitPause);
 }
