@@ -32,7 +32,8 @@ int main(int argc, char **argv) {
     how = argv[1];
     struct sigaction action = {.sa_handler = save, .sa_flags = strcmp(how, "once") ? 0 : SA_RESETHAND};
     if (!action.sa_flags) sigfillset(&action.sa_mask);
-    sigaction(action.sa_flags ? SIGTERM : strcmp(how, "fault") ? SIGUSR1 : SIGILL, &action, 0);
+    if (!strcmp(how, "last")) action.sa_flags = SA_RESETHAND, memset(&action.sa_mask, 255, sizeof action.sa_mask);
+    sigaction(!strcmp(how, "once") ? SIGTERM : strcmp(how, "fault") ? SIGUSR1 : SIGILL, &action, 0);
     dprintf(1, "%lu\n", &stage);
     if (!strcmp(how, "fault")) __builtin_trap();
     for (;;) {}
@@ -97,8 +98,8 @@ class Saver:
 def case_a_fatal_signal_waits_for_the_handler_that_blocks_it(ctx):
     program = compiled(ctx, SAVES_IN_A_HANDLER, "-w")
     for how, last_handler, wanted in (("mask", None, SAVED), ("fault", None, SAVED), ("once", signal.SIGTERM, SAVED),
-                                      ("reset", signal.SIGUSR1, SAVED), ("waits", None, (7, b"", b"")),
-                                      ("silent", None, (-signal.SIGTERM, b"", b""))):
+                                      ("reset", signal.SIGUSR1, SAVED), ("last", signal.SIGUSR1, SAVED),
+                                      ("waits", None, (7, b"", b"")), ("silent", None, (-signal.SIGTERM, b"", b""))):
         saver = Saver(ctx, program, how)
         saver.enter_handler()
         saver.terminate(last_handler)
@@ -142,7 +143,7 @@ def case_a_fatal_signal_meets_the_migration_of_a_handler_that_blocks_it(ctx):
 
 
 def case_a_fatal_signal_ends_a_busy_guest_whatever_becomes_of_its_node(ctx):
-    """The guest has a handler, so home has to ask the node."""
+    """The guest makes no call, so home has to ask the node."""
     program = compiled(ctx, SAVES_IN_A_HANDLER, "-w")
     for number in signal.SIGTERM, signal.SIGQUIT:
         job = Saver(ctx, program, "mask").job

@@ -51,8 +51,6 @@ bool SignalMasks::tell_action(Thread& t, int signal, const SignalAction& action,
     Writer w(call.body);
     ActionCopy copy(action);
     if (!encode_call(t.tid, call.nr, call.args, copy, w)) return false;
-    // Home takes the mask of a process without handlers for exact, and this may be its last one, and still running.
-    if (!has_handler(action) && !t.more_signals && !hides_from_signals(t)) tell_mask(t);
     one_way_.tell_later(std::move(call));
     t.told++;
     return true;

@@ -1,6 +1,5 @@
 #include "supervisor/forwarding/signals/fatal_signals.h"
 
-#include "loader/os/task_status.h"
 #include "loader/procfs/proc_files.h"
 #include "loader/tracing/tracee.h"
 #include "protocol/base/masks.h"
@@ -31,7 +30,7 @@ static bool guest_runs_its_program(const DeputyProcess& p) {
 bool guest_may_block(DeputyThread& t, int signal) {
     auto& p = *t.process;
     const bool waits_for_reply = t.call.has_guest_call() && !t.call.active()->made_again;
-    if (waits_for_reply || t.interrupted || p.departure || !TaskStatus(p.pid).mask("SigCgt")) return false;
+    if (waits_for_reply || t.interrupted || p.departure) return false;
     if (!p.homecoming || !p.homecoming->image) return guest_runs_its_program(p);
     const auto* state = p.homecoming->state_of(t.tid);
     return state && state->blocked & bit(signal);
