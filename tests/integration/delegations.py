@@ -178,6 +178,8 @@ def case_a_job_with_a_write_that_has_failed_late_does_not_succeed(ctx):
     for last in "", "libc.close(f)", "libc.close(f); os.execvp('true', ['true'])", f"libc.close(f); {COMES_HOME}":
         status, err = fail_a_write_late(ctx, last)
         ctx.expect(status == 125, f"{last}: {status} {err}")
+    status, err = fail_a_write_late(ctx, "libc.close(f); os.execvp('strace', ['strace', '-o/dev/null', 'true'])")
+    ctx.expect(status != 0 and b"strace is not run" in err, f"with a program that is not traced: {status} {err}")
     # The shell has closed its output too, and ignores the writer's status.
     script = 'exec 3<&0; "$@" <&3 & exec >&-; wait $!; echo "writer: $?" >&2'
     stays_away = ["sh", "-c", script, "sh"]

@@ -55,6 +55,10 @@ void Detacher::settle_at_home(Process& p) {
     if (hold != Hold::exec_again) p.state.run_program();
     stats_.processes.push_back({p.pid.value, p.program, "home", reason, 0, 0, 0, 0});
     tracee::die_with_supervisor(tid, false);
+    if (p.watch.forbids_success && (hold == Hold::let_go || hold == Hold::exec_again)) {
+        report_.say(fmt::format("{} is not run, because it cannot be traced and a write of its job has failed", p.program));
+        p.watch.forces_exit = true;
+    }
     switch (hold) {
         case Hold::keep:
         case Hold::await_node:
