@@ -51,6 +51,22 @@ def case_the_room_of_a_mapped_temporary_is_free_at_once(ctx):
         ctx.expect(guest.is_away(), "it has come home")
 
 
+def case_an_idle_thread_does_not_keep_the_file_that_it_has_mapped(ctx):
+    with user_of_temporaries(ctx) as (guest, place):
+        guest.does("from concurrent.futures import ThreadPoolExecutor; pool = ThreadPoolExecutor(1)\n"
+                   "with open('place/data', 'wb') as out: out.write(b'x' * 8192)\n"
+                   "file = os.open('place/data', os.O_RDONLY)\n"
+                   "address = pool.submit(mapped, file, 8192, mmap.MAP_PRIVATE).result()\n"
+                   "libc.munmap(address, 8192); os.close(file); os.unlink('place/data')")
+        wait_until(ctx, lambda: used_bytes_at(place, guest) == 0, "the file's room stays taken")
+
+
+def used_bytes_at(place, guest):
+    """The guest makes a call first, at which its node looks for the mapping."""
+    guest.does("used_bytes()")
+    return shutil.disk_usage(place).used
+
+
 def case_a_removed_file_lives_as_long_as_a_guest_maps_it(ctx):
     with user_of_temporaries(ctx) as (guest, place):
         guest.does("file = temporary('place/data', 8192); file['close']()")

@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 #include <sys/syscall.h>
 
+#include "loader/tracing/asleep.h"
 #include "remote/files/delegation/delegations.h"
 #include "remote/forwarding/syscalls/syscall_forwarder.h"
 #include "remote/lifecycle/clone_queue.h"
@@ -73,6 +74,11 @@ bool GuestMappings::take(const mapping::Removed& file) {
     return true;
 }
 
+static bool may_be_in_mmap(HomeTid tid) {
+    const int nr = blocked_call(tid).nr;
+    return nr < 0 || nr == SYS_mmap;
+}
+
 // The maps of the known guests do not show such a mapping yet.
 bool GuestMappings::may_be_mapped_soon(FileId file) {
     if (clones_.kernel_is_cloning() || restorer_.is_to_be_mapped(file)) return true;
@@ -80,7 +86,7 @@ bool GuestMappings::may_be_mapped_soon(FileId file) {
         for (pid_t tid : p->threads) {
             const auto& t = *guests_.thread(HomeTid(tid));
             const bool awaits_mmap = t.call.is_pending() && t.call.current().nr == SYS_mmap;
-            if (t.maps_file ? *t.maps_file == file : awaits_mmap) return true;
+            if (t.maps_file ? *t.maps_file == file && may_be_in_mmap(t.tid) : awaits_mmap) return true;
         }
     return false;
 }

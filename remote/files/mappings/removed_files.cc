@@ -2,6 +2,8 @@
 
 #include <set>
 
+#include "loader/os/process_locks.h"
+
 namespace omx {
 
 std::vector<FileId> RemovedFiles::take_unmapped(Guests& guests, GuestProcess* caller, const Questions& ask) {
@@ -15,6 +17,7 @@ std::vector<FileId> RemovedFiles::take_unmapped(Guests& guests, GuestProcess* ca
         mapping = {};
         if (!ask.may_be_mapped_soon(file)) missing.insert(file);
     }
+    const auto unanswered = unanswered_questions();
     for (const auto& [pid, process] : guests.processes()) {
         if (missing.empty()) break;
         for (const auto& entry : maps_of(pid)) {
@@ -23,6 +26,7 @@ std::vector<FileId> RemovedFiles::take_unmapped(Guests& guests, GuestProcess* ca
                 files_[{key->device, key->inode}] = {pid, entry.start, entry.id()};
         }
     }
+    if (unanswered_questions() != unanswered) return {};
     for (auto file : missing) files_.erase(file);
     return {missing.begin(), missing.end()};
 }
