@@ -10,7 +10,7 @@ namespace omx::words {
 inline constexpr Arg stat_out = out(bytes(144)), statfs_out = out(bytes(120)), two_times = in(bytes(32));
 constexpr Arg file_offset(Back b) { return inout(bytes(8), b); }
 // Each entry is a piece of the reply, and the heads of all pieces have to fit into the frame.
-constexpr Arg listing(WrittenBytes entries) { return out(at_most(32u << 20, times_unsigned(2)), only(entries, result())); }
+constexpr Arg listing(WrittenBytes entries) { return out(at_most(32u << 20, times_int(2)), only(entries, result())); }
 // XATTR_SIZE_MAX and one: E2BIG comes before the copy.
 inline constexpr Arg xattr_value_in = in(at_most(65537, times(3)));
 

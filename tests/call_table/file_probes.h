@@ -112,6 +112,8 @@ inline constexpr Probe file_probes[] = {
     {SYS_getdents, "", [](Attempt& t) { lists(t, directory_with_names()); }},
     {SYS_getdents64, "", [](Attempt& t) { lists(t, directory_with_names()); }},
     {SYS_getdents64, "a cached directory", [](Attempt& t) { lists(t, open("/usr", O_RDONLY | O_DIRECTORY)); }},
+    {SYS_getdents64, "a negative count",
+     [](Attempt& t) { t.expecting(EINVAL).call(directory_with_names(), t.out(2048), 1U << 31); }},
     {SYS_getcwd, "", [](Attempt& t) { t.call(t.out(1024), 1024); }},
     {SYS_getcwd, "without room", [](Attempt& t) { t.expecting(ERANGE).call(t.out(2), 2); }},
     {SYS_readlink, "", [](Attempt& t) { t.call(link_to_file(), t.out(kRoom), kRoom); }},

@@ -155,7 +155,8 @@ CallOutcome FileCalls::list(Thread& t, const GuestCall& call, OpenFile& file) {
     auto rest = entries.subspan(static_cast<size_t>(*file.offset));
     size_t bytes = 0;
     uint64_t next = 0;
-    for (auto entry = entry_at(rest, 0); entry.bytes && bytes + entry.bytes <= static_cast<uint32_t>(call.args[2]);
+    const auto room = static_cast<int32_t>(call.args[2]);
+    for (auto entry = entry_at(rest, 0); entry.bytes && std::cmp_less_equal(bytes + entry.bytes, room);
          entry = entry_at(rest, bytes))
         bytes += entry.bytes, next = entry.next;
     std::vector<MemoryPiece> pieces;
