@@ -67,7 +67,7 @@ inline void* request(Attempt& t, uint64_t id, uint64_t parameter) {
 
 inline uint64_t unique_id_of_root() {
     constexpr unsigned kUniqueMountId = 0x4000;
-    struct statx facts {};
+    struct statx facts{};
     statx(AT_FDCWD, "/", 0, kUniqueMountId, &facts);
     return facts.stx_mnt_id;
 }
@@ -99,7 +99,7 @@ inline constexpr Probe file_probes[] = {
     {SYS_fstatfs, "", fills_for_file<120>},
     {SYS_ustat, "",
      [](Attempt& t) {
-         struct stat facts {};
+         struct stat facts{};
          stat("/dev/shm", &facts);
          t.varying().call(facts.st_dev, t.out(32));
      }},
@@ -160,7 +160,7 @@ inline constexpr Probe file_probes[] = {
     {SYS_ioctl, "FIONREAD", [](Attempt& t) { t.call(data_file(), FIONREAD, t.out(8)); }},
     {SYS_ioctl, "FS_IOC_FIEMAP",
      [](Attempt& t) {
-         auto* map = std::bit_cast<fiemap*>(t.out(sizeof(fiemap) + 2 * sizeof(fiemap_extent)));
+         auto* map = reinterpret_cast<fiemap*>(t.out(sizeof(fiemap) + 2 * sizeof(fiemap_extent)));
          map->fm_start = 0;
          map->fm_length = 100;
          map->fm_flags = FIEMAP_FLAG_SYNC;

@@ -45,7 +45,7 @@ inline Ends socket_ends(int type = SOCK_STREAM) {
 inline Ends inet_ends(int type) {
     const Ends ends{.ours = socket(AF_INET, type, 0), .theirs = socket(AF_INET, type, 0)};
     const sockaddr_in address{.sin_family = AF_INET, .sin_port = 0, .sin_addr = {htonl(INADDR_LOOPBACK)}};
-    std::ignore = bind(ends.ours, std::bit_cast<const sockaddr*>(&address), sizeof address);
+    std::ignore = bind(ends.ours, reinterpret_cast<const sockaddr*>(&address), sizeof address);
     if (type == SOCK_STREAM) listen(ends.ours, 1);
     return ends;
 }

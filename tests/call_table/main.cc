@@ -26,10 +26,14 @@ constexpr bool is_output(const Arg& arg) {
     return arg.has_memory() && (direction != Direction::in || arg.shape == Shape::messages);
 }
 
-constexpr bool has_probe(const Row& row) {
-    const auto is_in = [&](auto probes) { return std::ranges::contains(probes, row.number, &Probe::nr); };
-    return std::ranges::any_of(kProbes, is_in);
-}
+constexpr auto kIsProbed = [] {
+    std::array<bool, 1024> by_number{};
+    for (const auto probes : kProbes)
+        for (const auto& probe : probes) by_number.at(static_cast<size_t>(probe.nr)) = true;
+    return by_number;
+}();
+
+constexpr bool has_probe(const Row& row) { return kIsProbed.at(row.number); }
 
 consteval bool all_have_probes(std::span<const Row> rows) {
     return std::ranges::all_of(rows, [](const Row& row) {
@@ -159,7 +163,7 @@ bool give_up_root() {
 
 // SIGUSR1 interrupts calls, and SIGUSR2 is blocked.
 void set_up_signals() {
-    struct sigaction action {};
+    struct sigaction action{};
     action.sa_handler = [](int) {};
     sigaction(SIGUSR1, &action, nullptr);
     sigaction(SIGUSR2, &action, nullptr);

@@ -103,7 +103,7 @@ inline mmsghdr* two_messages(Attempt& t, size_t control_bytes) {
 inline void asks_for_source_filter(Attempt& t) {
     const int fd = inet_ends(SOCK_DGRAM).ours;
     group_req group{.gr_interface = 1, .gr_group = {}};
-    *std::bit_cast<sockaddr_in*>(&group.gr_group) = {.sin_family = AF_INET, .sin_addr = {inet_addr("239.0.0.1")}};
+    *reinterpret_cast<sockaddr_in*>(&group.gr_group) = {.sin_family = AF_INET, .sin_addr = {inet_addr("239.0.0.1")}};
     setsockopt(fd, IPPROTO_IP, MCAST_JOIN_GROUP, &group, sizeof group);
     auto* filter = t.out<group_filter>();
     filter->gf_interface = group.gr_interface;

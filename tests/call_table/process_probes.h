@@ -18,7 +18,8 @@ namespace omx::test {
 
 inline pid_t idle_child(Attempt& t) {
     const pid_t child = fork();
-    while (child == 0) pause();
+    if (child == 0)
+        for (;;) pause();
     t.varying();
     t.cleans_up_with([child] {
         if (waitpid(child, nullptr, WNOHANG) != 0) return;
@@ -131,9 +132,7 @@ inline constexpr Probe process_probes[] = {
     {SYS_clock_gettime, "of CPU time", fills_last<16, CLOCK_PROCESS_CPUTIME_ID>},
     {SYS_clock_getres, "of a process's clock", fills_last<16, -6>},
     {SYS_clock_nanosleep, "",
-     [](Attempt& t) {
-         t.call(CLOCK_REALTIME, TIMER_ABSTIME, t.in(timespec{1, 0}), t.out(16));
-     }},
+     [](Attempt& t) { t.call(CLOCK_REALTIME, TIMER_ABSTIME, t.in(timespec{1, 0}), t.out(16)); }},
     {SYS_adjtimex, "", [](Attempt& t) { t.call(clock_query(t)); }},
     {SYS_clock_adjtime, "", [](Attempt& t) { t.call(CLOCK_REALTIME, clock_query(t)); }},
     {SYS_uname, "", fills_last<390>},

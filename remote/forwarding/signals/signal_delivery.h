@@ -68,7 +68,7 @@ SignalSource real_siginfo(GuestProcess&, HomeTid wanted, siginfo_t&);
 bool begin_again_what_never_began(GuestThread&, user_regs_struct&, const siginfo_t& met);
 void interrupt_call(GuestThread&, const GuestCall&, int restart_class);
 void note_made_again(GuestThread&, bool had_begun);
-// Before a handler runs or the thread migrates. Does nothing unless a signal would end the call that `regs` stand behind.
+// Before a handler runs or the thread migrates. It acts only if a signal would end the call that `regs` stand behind.
 void write_outputs_of_interrupted_call(GuestThread&, const user_regs_struct& regs);
 int restart_of_not_begun(GuestThread&, uint32_t nr, const CallArgs&);
 bool signal_comes_first(GuestThread&, const GuestCall&);

@@ -1,5 +1,6 @@
 // A guest's memory as the worker reaches it.
 #pragma once
+#include "loader/procfs/maps.h"
 #include "protocol/syscalls/guest_memory.h"
 #include "protocol/base/unique_fd.h"
 #include "remote/files/contents/lazy_space.h"

@@ -60,7 +60,7 @@ public:
 private:
     uint64_t most_files_;
 
-    std::unordered_map<uint64_t, NamedFile> files_;  // By handle.
+    std::unordered_map<uint64_t, NamedFile> files_;              // By handle.
     std::unordered_map<HomePid, std::vector<uint64_t>> unsent_;  // The handles in each image that the node lacks.
     uint64_t next_file_ = 1;
     FileLookups lookups_;

@@ -16,15 +16,15 @@ static int select_keeps_to_the_table(int writable) {
     memset(sets, kPattern, sizeof sets);
     FD_ZERO(&sets[0]);
     FD_SET(writable, &sets[0]);
-    if (select(kSets * FD_SETSIZE, NULL, sets, NULL, NULL) != 1) return 0;
-    for (size_t at = sizeof(fd_set); at < sizeof sets; ++at)
+    if (select(kSets * FD_SETSIZE, nullptr, sets, nullptr, nullptr) != 1) return 0;
+    for (size_t at = sizeof(fd_set); at < kSets * sizeof(fd_set); ++at)
         if (((unsigned char*)sets)[at] != kPattern) return 0;
     return FD_ISSET(writable, &sets[0]);
 }
 
 static int interrupted_poll_clears_its_events(int empty) {
-    sigaction(SIGALRM, &(struct sigaction){.sa_handler = on_tick}, NULL);
-    setitimer(ITIMER_REAL, &(struct itimerval){{0, 5000}, {0, 100}}, NULL);
+    sigaction(SIGALRM, &(struct sigaction){.sa_handler = on_tick}, nullptr);
+    setitimer(ITIMER_REAL, &(struct itimerval){{0, 5000}, {0, 100}}, nullptr);
     struct pollfd entry = {.fd = empty, .events = POLLIN, .revents = POLLIN};
     return poll(&entry, 1, -1) < 0 && entry.revents == 0;
 }
