@@ -439,7 +439,7 @@ void OutgoingMigration::stay_here(Process& p, const Reason& why) {
     h.lead = HomeTid(p.pid.value);
     h.vdso_at = d->capture.vdso;
     for (auto& s : h.image->threads) {
-        if (auto t = table_.thread(s.tid); s.sleep_ns && t) t->sleeps_until = steady_clock::now() + nanoseconds(s.sleep_ns);
+        if (auto t = table_.thread(s.tid); s.sleep_ns && t) t->sleeps_until = when_job_reads(d->monotonic) + nanoseconds(s.sleep_ns);
         put_back_in_interrupted_call(s);
     }
     registry_.resume(p, Resumption::stayed_home);
