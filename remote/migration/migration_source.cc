@@ -239,7 +239,8 @@ void MigrationSource::rest(Thread& t, Resume how) {
         if (may_go && goes_ahead_home(t, static_cast<uint32_t>(regs.orig_rax), call_arguments(regs)))
             return void(tracee::request(PTRACE_CONT, t.tid));
     }
-    if (comes && !is_fault(info) && !is_pause_by_node(*t.process, info)) t.undelivered.push_back({t.tid, info});
+    const bool stays_here = is_pause_by_node(*t.process, info) || is_of_nodes_cpu_limit(*t.process, info);
+    if (comes && !is_fault(info) && !stays_here) t.undelivered.push_back({t.tid, info});
     t.call.rest();
     ask_to_leave(*t.process);
 }
@@ -428,7 +429,7 @@ static ThreadState state_of(GuestThread& t) {
 void MigrationSource::collect_pending(Process& p, Image& image) {
     if (p.homing->dies_of) return image.pending.push_back(*p.homing->dies_of);
     auto add = [&](HomeTid of, siginfo_t info) {
-        if (is_for_node_only(p, info) || is_pause_by_node(p, info)) return;
+        if (is_for_node_only(p, info) || is_pause_by_node(p, info) || is_of_nodes_cpu_limit(p, info)) return;
         const bool is_from_home = real_siginfo(p, of, info) == SignalSource::home;
         // The calls of ask_the_kernel consume a pending SIGTRAP, so an aborted migration has to send it again.
         if (info.si_signo == SIGTRAP) guests_.thread(of.value ? of : HomeTid(*p.threads.begin()))->undelivered.push_back({of, info});

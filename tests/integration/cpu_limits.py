@@ -64,6 +64,30 @@ def case_a_cpu_limit_that_is_lifted_from_outside_sends_no_signal(ctx):
     script.ends(job.process, 0)
 
 
+def case_the_signal_of_a_lifted_cpu_limit_does_not_come_home(ctx):
+    script = Script(ctx)
+    job = start_on_node(script)
+    limit(job, 1)
+    ctx.run_beside(["prlimit", f"--pid={job.pid}", "--cpu=unlimited"])
+    job.gives(computing_until(1.5), True)
+    script.call("migrate", job.pid, "home")
+    job.gives("signal.sigpending()", set())
+    script.ends(job.process, 0)
+
+
+def case_a_blocked_signal_of_the_cpu_limit_comes_when_it_is_unblocked(ctx):
+    script = Script(ctx)
+    job = start_on_node(script)
+    job.gives("signal.signal(signal.SIGXCPU, lambda *_: globals().update(warned=True)).name", "SIG_DFL")
+    script.call("migrate", job.pid, "home")
+    limit(job, 1)
+    script.call("migrate", job.pid, script.node("beta").address)
+    job.gives(computing_until(1.7), True)
+    job.gives("signal.pthread_sigmask(signal.SIG_SETMASK, []) and None", None)
+    job.gives("next(True for _ in iter(int, 1) if 'warned' in globals() or time.sleep(0.01))", True)
+    script.ends(job.process, 0)
+
+
 def case_a_soft_cpu_limit_moves_on_wherever_it_is_reached(ctx):
     program = compiled(ctx, MEETS_ITS_LIMIT, "-w")
     for where in "node", "home":

@@ -42,6 +42,7 @@ namespace {
 // What pid 1 of this namespace sent, and nobody else does: guests' own kill goes home.
 // In a container we have no pid, like anybody else on this node.
 bool ours(const GuestProcess& p, const siginfo_t& info) {
+    if (info.si_signo == SIGXCPU && info.si_code == SI_KERNEL) return !is_of_nodes_cpu_limit(p, info);
     if (info.si_code != SI_USER && info.si_code != SI_TKILL) return false;
     return p.container ? info.si_pid == 0 && p.last_signal.contains(info.si_signo) && !is_for_node_only(p, info) : info.si_pid == 1;
 }
@@ -229,6 +230,12 @@ void SignalDelivery::update_freeze(Process& p) {
 
 // ---- stops ----
 
+// One from home merges with the kernel's while both are blocked.
+bool is_of_nodes_cpu_limit(const GuestProcess& p, const siginfo_t& info) {
+    auto is_homes = [](const auto& s) { return s.info.si_signo == SIGXCPU && s.tid == HomeTid(); };
+    return info.si_signo == SIGXCPU && info.si_code == SI_KERNEL && std::ranges::none_of(p.signals, is_homes);
+}
+
 // What home said of a signal that we have sent, in place of what the kernel says.
 SignalSource real_siginfo(GuestProcess& p, HomeTid wanted, siginfo_t& info) {
     int signal = info.si_signo;
@@ -275,7 +282,7 @@ void SignalDelivery::on_delivery(Thread& t, int signal) {
         if (is_stop_signal(signal) && !may_have_merged) link_.send(FrameType::ending, 0, View());
         return injector_.resume(t);
     }
-    if (!from_home && signal == SIGXCPU && info.si_code == SI_KERNEL) {
+    if (!from_home && is_of_nodes_cpu_limit(p, info)) {
         link_.send(FrameType::raise, 0, soft_limit_claim(p));
         return injector_.resume(t);
     }

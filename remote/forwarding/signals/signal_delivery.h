@@ -64,6 +64,8 @@ private:
     std::vector<EarlyFrame> early_;
 };
 
+// Such a SIGXCPU is not for the program, because only home knows the present limit.
+bool is_of_nodes_cpu_limit(const GuestProcess&, const siginfo_t&);
 SignalSource real_siginfo(GuestProcess&, HomeTid wanted, siginfo_t&);
 bool begin_again_what_never_began(GuestThread&, user_regs_struct&, const siginfo_t& met);
 void interrupt_call(GuestThread&, const GuestCall&, int restart_class);
