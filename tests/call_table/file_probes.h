@@ -4,8 +4,12 @@
 #include <linux/fs.h>
 #include <net/if.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
+
+#include <csignal>
 
 #include "tests/call_table/call_numbers.h"
 #include "tests/call_table/fixtures.h"
@@ -77,6 +81,34 @@ void asks_terminal(Attempt& t) {
     t.call(open("/dev/ptmx", O_RDWR | O_NOCTTY), request, t.out(bytes));
 }
 
+// The buffer is not compared.
+inline char* huge_buffer(Attempt& t, size_t bytes) {
+    void* buffer = mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    t.cleans_up_with([=] { munmap(buffer, bytes); });
+    return static_cast<char*>(buffer);
+}
+
+inline void reads_as_much_as_a_frame_holds(Attempt& t) {
+    constexpr size_t kVectors = 63, kBytes = 1 << 20;
+    auto* vectors = t.out<iovec>(kVectors);
+    std::fill_n(vectors, kVectors, iovec{.iov_base = huge_buffer(t, kBytes), .iov_len = kBytes});
+    t.call(open("/dev/zero", O_RDONLY), vectors, kVectors, 0, 0);
+}
+
+// A SIGXFSZ would show as a write to the small buffer.
+inline void writes_beyond_the_size_limit(Attempt& t) {
+    constexpr size_t kBytes = 70 << 20;
+    static char* mark = nullptr;
+    mark = t.out(1);
+    signal(SIGXFSZ, [](int) { *mark = 0; });
+    rlimit before{};
+    getrlimit(RLIMIT_FSIZE, &before);
+    t.cleans_up_with([before] { setrlimit(RLIMIT_FSIZE, &before); });
+    const rlimit lower{.rlim_cur = 4 << 20, .rlim_max = before.rlim_max};
+    setrlimit(RLIMIT_FSIZE, &lower);
+    t.call(data_file(), huge_buffer(t, kBytes), kBytes);
+}
+
 inline constexpr Probe file_probes[] = {
     {SYS_read, "a file", [](Attempt& t) { t.call(data_file(), t.out(kRoom), kRoom); }},
     {SYS_read, "a cached file", [](Attempt& t) { t.call(open("/etc/passwd", O_RDONLY), t.out(kRoom), 5); }},
@@ -87,6 +119,8 @@ inline constexpr Probe file_probes[] = {
     {SYS_preadv2, "", [](Attempt& t) { t.call(awaited(t, socket_ends()), three_buffers(t), 3, -1, -1, 0); }},
     {SYS_write, "",
      [](Attempt& t) { t.call(full_socket_that_is_drained(t), t.out(kRoom, BufferUse::read_late), kRoom); }},
+    {SYS_write, "beyond RLIMIT_FSIZE", writes_beyond_the_size_limit},
+    {SYS_preadv, "63 MiB", reads_as_much_as_a_frame_holds},
     {SYS_writev, "", [](Attempt& t) { t.call(data_file(), three_buffers(t), 3); }},
     {SYS_stat, "", fills_for_path<144>},
     {SYS_lstat, "", fills_for_path<144>},
