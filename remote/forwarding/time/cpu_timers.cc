@@ -65,10 +65,17 @@ SignalFrame soft_limit_claim(const GuestProcess& p) {
     return {p.pid, HomeTid(), soft_limit_signal(is_set ? static_cast<int>(limit.rlim_cur - 1) : 0)};
 }
 
-// The limit's timer expires at whole seconds of the time on all machines.
-static SignalFrame claim_of_limit_timer(const GuestProcess& p, uint64_t here_ns) {
-    const uint64_t used_ns = here_ns + p.cpu.home_ns + p.cpu.earlier.total_us() * 1000;
-    return {p.pid, HomeTid(), soft_limit_signal(static_cast<int>((used_ns + kTimerSecondNs / 2) / kTimerSecondNs))};
+// The limit's timer counts the time on all machines, so it is ahead of this kernel. Its value is the soft limit that it
+// stands for. The kernel's limit follows, because children inherit it and the next node gets it.
+static SignalFrame pass_soft_limit(const GuestProcess& p, CpuTimer& timer) {
+    auto& reached = timer.notify.sigev_value.sival_int;
+    reached += timer.overrun;
+    const SignalFrame claim{p.pid, HomeTid(), soft_limit_signal(reached++)};
+    rlimit limit{};
+    if (prlimit(p.pid.value, RLIMIT_CPU, nullptr, &limit) < 0) return claim;
+    limit.rlim_cur = std::clamp(static_cast<rlim_t>(reached), limit.rlim_cur, limit.rlim_max);
+    prlimit(p.pid.value, RLIMIT_CPU, &limit, nullptr);
+    return claim;
 }
 
 namespace {
@@ -88,6 +95,9 @@ CpuTimer& limit_timer_of(GuestProcess& p, int32_t signal) {
     auto& timer = p.cpu_timers[limit_timer(signal)];
     timer.clock = {p.pid, HomeTid()};
     timer.notify.sigev_notify = SIGEV_SIGNAL, timer.notify.sigev_signo = signal;
+    rlimit limit{};
+    prlimit(p.pid.value, RLIMIT_CPU, nullptr, &limit);
+    timer.notify.sigev_value.sival_int = static_cast<int>(std::min<rlim_t>(limit.rlim_cur, kMaxOverrun / 2));
     return timer;
 }
 }  // namespace
@@ -221,7 +231,7 @@ std::optional<uint64_t> Timekeeper::look_at(Process& p, int32_t id, CpuTimer& ti
         uint64_t missed = timer.interval_ns ? (*now - *timer.expires_ns) / timer.interval_ns : 0;
         timer.overrun = static_cast<int>(std::min<uint64_t>(missed, kMaxOverrun));
         if (id == limit_timer(SIGXCPU))
-            link_.send(FrameType::raise, 0, claim_of_limit_timer(p, *now));
+            link_.send(FrameType::raise, 0, pass_soft_limit(p, timer));
         else if (timer.notify.sigev_notify != SIGEV_NONE)
             link_.send(FrameType::raise, 0, SignalFrame{p.pid, timer.thread, timer_signal(id, timer)});
         if (timer.interval_ns) *timer.expires_ns += (missed + 1) * timer.interval_ns;
