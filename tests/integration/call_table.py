@@ -5,6 +5,7 @@ import os
 
 
 def case_forwarded_calls_write_what_the_kernel_writes(ctx):
+    ctx.stage.timeout_s = max(ctx.stage.timeout_s, 120)  # One run takes some 7 s of CPU time.
     program = ctx.stage.reachable(os.path.join(ctx.options.build, "tests", "call_table", "call_table"))
     status, native, err = ctx.run([program])
     ctx.expect((status, err) == (0, b""), f"natively: status {status}, stderr {err!r}, stdout {native.decode()}")

@@ -40,6 +40,7 @@ print(children > 30, {os.wait()[1] for _ in range(children)})
 
 def case_a_supervisor_with_few_descriptors(ctx):
     """Files that are opened again and again leave room for processes, and one too many isn't made."""
+    ctx.stage.timeout_s = max(ctx.stage.timeout_s, 120)  # It takes some 4 s of CPU time.
     words = ctx.stage.words("remote", ["python3", "-c", WANTS_MUCH])
     got = ctx.run(["prlimit", "--nofile=256", *words])
     ctx.expect(got == (0, b"True {0}\n", b""), f"{got}")

@@ -42,7 +42,7 @@ slow_cases = '''
 
 # These wait for a time-out. Like those above they start first, so that other tests run beside them.
 slow_cases += '''
-  a_job_with_a_loss_that_ignores_sigterm_is_killed
+  forwarded_calls_write_what_the_kernel_writes a_job_with_a_loss_that_ignores_sigterm_is_killed
   an_idle_job_gives_its_large_pipes_back a_sleeping_home_does_not_stall_an_upgrade
   a_stop_ends_the_guest_of_a_sleeping_home_only_with_consent a_node_keeps_the_guests_of_a_silent_home
   a_node_with_a_new_address_keeps_its_guests a_guest_that_must_come_home_waits_for_room
