@@ -28,8 +28,10 @@ def ask(ctx, *words):
 
 
 def refused(ctx, *words):
-    """With one line that says why."""
+    """With one line that says why. On a busy machine, lines of progress may come before it."""
     status, out, err = ctx.run_beside([ctx.stage.omxsup, *map(str, words)])
+    *earlier, last = err.splitlines(keepends=True) or [b""]
+    err = b"".join(line for line in earlier if not line.startswith(b"omxsup: waiting for process")) + last
     ctx.expect((status, out, err.count(b"\n")) == (125, b"", 1), f"{words}: {status} {out!r} {err!r}")
     return err
 
