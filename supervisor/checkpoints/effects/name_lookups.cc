@@ -31,7 +31,11 @@ std::pair<std::string, std::string> split_at_root(const std::string& path) {
 UniqueFd find_below(int root, const std::string& path, LastLink last, uint64_t resolve) {
     open_how how{.flags = O_PATH | O_CLOEXEC, .resolve = resolve | RESOLVE_IN_ROOT};
     if (last == LastLink::keep) how.flags |= O_NOFOLLOW;
-    return UniqueFd(static_cast<int>(syscall(SYS_openat2, root, path.c_str(), &how, sizeof how)));
+    for (;;) {
+        UniqueFd file(static_cast<int>(syscall(SYS_openat2, root, path.c_str(), &how, sizeof how)));
+        // The kernel refuses a ".." if any process has renamed or mounted something during the look-up.
+        if (file || errno != EAGAIN || resolve & RESOLVE_CACHED) return file;
+    }
 }
 
 // It may wait for a file server.
