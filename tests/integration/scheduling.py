@@ -159,12 +159,18 @@ def case_the_current_cpu_is_in_the_affinity_on_a_node_that_lacks_it(ctx):
             ctx.expect(not stats["came_home"], f"{under} on CPU {lent}: {stats['processes']}")
 
 
-def case_a_thread_keeps_its_cpu_through_moves(ctx):
+def guest_on_the_first_cpu(ctx):
+    """Returns the script, the node's address, the job, and a CPU that the node does not lend."""
     first, last = min(cpus()), max(cpus())
     if first == last:
         ctx.skip("one CPU only")
     script, node = Script(ctx), ctx.stage.node(under=("taskset", "-c", str(first))).address
     job = Evaluator(script, "--on", node)
+    return script, node, job, last
+
+
+def case_a_thread_keeps_its_cpu_through_moves(ctx):
+    script, node, job, last = guest_on_the_first_cpu(ctx)
     watch = ("import threading; seen = set(); pinned = threading.Event()\n"
              f"def watch():\n os.sched_setaffinity(0, [{last}]); libc = ctypes.CDLL(None); pinned.set()\n"
              " while True: seen.add(libc.sched_getcpu())\n"
@@ -177,11 +183,7 @@ def case_a_thread_keeps_its_cpu_through_moves(ctx):
 
 
 def case_restartable_sequences_run_only_on_cpus_of_the_affinity(ctx):
-    first, last = min(cpus()), max(cpus())
-    if first == last:
-        ctx.skip("one CPU only")
-    script, node = Script(ctx), ctx.stage.node(under=("taskset", "-c", str(first))).address
-    job = Evaluator(script, "--on", node)
+    script, node, job, last = guest_on_the_first_cpu(ctx)
     # An abort handler follows this signature.
     code = ("f = open('code', 'w+b'); f.write(bytes.fromhex('90900fb93d53300553')); f.flush()\n"
             "m = mmap.mmap(f.fileno(), 0, mmap.MAP_PRIVATE, mmap.PROT_READ | mmap.PROT_EXEC)")
