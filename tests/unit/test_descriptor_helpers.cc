@@ -1,8 +1,11 @@
 #include <doctest/doctest.h>
 #include <fcntl.h>
 
+#include <atomic>
 #include <filesystem>
+#include <thread>
 
+#include "loader/os/rooted_paths.h"
 #include "loader/procfs/descriptor_info.h"
 #include "loader/procfs/maps.h"
 #include "protocol/base/descriptor_io.h"
@@ -11,6 +14,25 @@
 #include "protocol/event/watched_fd.h"
 
 using namespace omx;
+
+TEST_CASE("descriptor helpers: a path with .. is found below a root while other files are renamed") {
+    std::string directory = std::filesystem::temp_directory_path() / "omxsup-rooted-XXXXXX";
+    REQUIRE(mkdtemp(directory.data()));
+    const auto one = directory + "/one", other = directory + "/other";
+    for (const auto& each : {one, other, directory + "/inner"}) REQUIRE(std::filesystem::create_directory(each));
+    const UniqueFd root(open(directory.c_str(), O_PATH | O_CLOEXEC));
+    int missed = 0;
+    {
+        std::atomic renames = 0;
+        const std::jthread renamer([&](const std::stop_token& stop) {
+            for (; !stop.stop_requested(); renames++)
+                renameat2(AT_FDCWD, one.c_str(), AT_FDCWD, other.c_str(), RENAME_EXCHANGE);
+        });
+        while (renames < 5000) missed += !open_in_root(root.get(), "/inner/../../inner", O_PATH);
+    }
+    CHECK(missed == 0);
+    std::filesystem::remove_all(directory);
+}
 
 TEST_CASE("descriptor helpers: a file is replaced whole, or stays and gets no draft beside it") {
     std::string directory = std::filesystem::temp_directory_path() / "omxsup-replace-XXXXXX";

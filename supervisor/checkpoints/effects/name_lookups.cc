@@ -3,10 +3,10 @@
 #include <fcntl.h>
 #include <fmt/core.h>
 #include <linux/openat2.h>
-#include <sys/syscall.h>
 
 #include <algorithm>
 
+#include "loader/os/rooted_paths.h"
 #include "protocol/base/dirents.h"
 #include "protocol/base/file_systems.h"
 #include "protocol/base/time_units.h"
@@ -27,23 +27,13 @@ std::pair<std::string, std::string> split_at_root(const std::string& path) {
     return {path.substr(0, at + kRoot.size()), path.substr(at + kRoot.size() - 1)};
 }
 
-// An absolute link leads back to `root`.
-UniqueFd find_below(int root, const std::string& path, LastLink last, uint64_t resolve) {
-    open_how how{.flags = O_PATH | O_CLOEXEC, .resolve = resolve | RESOLVE_IN_ROOT};
-    if (last == LastLink::keep) how.flags |= O_NOFOLLOW;
-    for (;;) {
-        UniqueFd file(static_cast<int>(syscall(SYS_openat2, root, path.c_str(), &how, sizeof how)));
-        // The kernel refuses a ".." if any process has renamed or mounted something during the look-up.
-        if (file || errno != EAGAIN || resolve & RESOLVE_CACHED) return file;
-    }
-}
+int flags_to_find(LastLink last) { return O_PATH | O_CLOEXEC | (last == LastLink::keep ? O_NOFOLLOW : 0); }
 
 // It may wait for a file server.
 UniqueFd find_anywhere(const std::string& path, LastLink last) {
     const auto [root, inner] = split_at_root(path);
-    if (root == "/")
-        return UniqueFd(open(path.c_str(), O_PATH | O_CLOEXEC | (last == LastLink::keep ? O_NOFOLLOW : 0)));
-    return find_below(UniqueFd(open(root.c_str(), O_PATH | O_CLOEXEC)).get(), inner, last, 0);
+    if (root == "/") return UniqueFd(open(path.c_str(), flags_to_find(last)));
+    return open_in_root(UniqueFd(open(root.c_str(), O_PATH | O_CLOEXEC)).get(), inner, flags_to_find(last));
 }
 
 std::string link_target_of(int file, const char* path = "") {
@@ -76,7 +66,8 @@ std::optional<NameLookups::Found> NameLookups::look(const Name& name, MountView&
     struct stat facts{};
     if (const auto [root, inner] = split_at_root(name.path); root != "/") {
         const auto directory = find_local_file(root, mounts);
-        const auto file = directory ? find_below(directory.get(), inner, name.last, RESOLVE_CACHED) : UniqueFd();
+        const auto file =
+            directory ? open_in_root(directory.get(), inner, flags_to_find(name.last), RESOLVE_CACHED) : UniqueFd();
         if (!file && errno == ENOENT) return Found();
         if (file && mounts.of_descriptor(file.get()).is_served) return std::nullopt;
         if (file && cached_stat(file.get(), facts)) {

@@ -12,6 +12,7 @@
 #include "loader/os/local_files.h"
 #include "loader/os/mountinfo.h"
 #include "loader/os/process_locks.h"
+#include "loader/os/rooted_paths.h"
 #include "loader/os/task_status.h"
 #include "protocol/metadata/container_paths.h"
 #include "supervisor/base/slow_io/served_file.h"
@@ -158,8 +159,7 @@ std::vector<PinId> ContainerView::pins() const {
 }
 
 UniqueFd open_in_container(const ThreadsDescriptor& root, const std::string& inner_path, int flags) {
-    open_how how{.flags = static_cast<uint64_t>(flags | O_CLOEXEC), .resolve = RESOLVE_IN_ROOT | RESOLVE_NO_SYMLINKS};
-    return UniqueFd(static_cast<int>(syscall(SYS_openat2, root.get(), inner_path.c_str(), &how, sizeof how)));
+    return open_in_root(root.get(), inner_path, flags, RESOLVE_NO_SYMLINKS);
 }
 
 }  // namespace omx
