@@ -231,8 +231,8 @@ def thaw(play):
 def strike(play, node, blow):
     """Returns when each guest of that node runs elsewhere.
 
-    Only one that was not shown as protected may be lost, or one whose input has changed after it was read. The job
-    must then end with status 125.
+    Only one that was not shown as protected may be lost, or one that has been exposed meanwhile by a changed input or
+    a write to another's memory. The job must then end with status 125.
     """
     shown = {actor: row for actor, row in rows_of(play).items() if row["place"] == node}
     play.last_kill = time.monotonic()
@@ -253,7 +253,7 @@ def strike(play, node, blow):
     if ended and not lost:
         raise Fault("silent loss", f"{ended[0].name} has ended without a line: {said}")
     for actor, line in lost.items():
-        if shown[actor]["protection"] not in ("exposed", "off") and actor not in play.readers_of_changed_input:
+        if shown[actor]["protection"] not in ("exposed", "off") and actor not in play.exposed_meanwhile:
             raise Fault("loss", f"{actor.name} was shown as {shown[actor]['protection']}, but: {line[0]}")
     if not lost:
         return

@@ -40,7 +40,7 @@ class Play:
         self.actors, self.processes = {}, {}
         self.reached = collections.Counter()
         self.last_kill, self.frozen_mount = None, None
-        self.stalled, self.readers_of_changed_input = [], []
+        self.stalled, self.exposed_meanwhile = [], []
         self.gated_outsider = self.relays_by_futex = self.must_begin_again = False
         self.is_in_trial = self.is_lost = False
         # Each restore of the present job adds the job's id, and the pid of the command that the save has ended.
@@ -92,7 +92,7 @@ class Play:
         if complaints := self.testbed.await_supervisors([*self.place.helpers, outsider.pid]):
             raise Fault("supervisors", f"after a loss: {complaints}")
         count_served_calls(self.stats, self.reached)
-        self.is_lost, self.gated_outsider, self.readers_of_changed_input = True, False, []
+        self.is_lost, self.gated_outsider, self.exposed_meanwhile = True, False, []
         self.reached[LOST_TRIAL] += 1
 
     def close_mount(self):
@@ -323,10 +323,10 @@ class Play:
         for actor in actors if pace != "hurried" else []:
             actor.await_gate("second")
         self.last_kill, self.gated_outsider = None, self.actors[OUTSIDER] in actors
-        self.readers_of_changed_input = actors[:-1] if pace == "in-order" else []
+        self.exposed_meanwhile = self._exposed_by(turns, actors, pace)
         for event in filter(None, " ".join(words).split(",")):
             events.happen(self, event)
-        self.gated_outsider, self.readers_of_changed_input = False, []
+        self.gated_outsider, self.exposed_meanwhile = False, []
         for actor in actors:
             actor.open_gate("second")
         begun, results = self._receive(lines)
@@ -338,6 +338,14 @@ class Play:
         if self.must_begin_again:
             self._check_new_beginning(begun, results, is_whole=pace != "hurried")
         return pool_takes(flatten(results))
+
+    def _exposed_by(self, turns, actors, pace):
+        """The actors that a turn may expose in every mode, after they have been shown as protected."""
+        if pace == "in-order":
+            return actors[:-1]
+        pokes = [(turn.process, operation.split()[1].removeprefix("@")) for turn in turns
+                 for operation in turn.operations if pace == "hurried" and name_of(operation) == "poke"]
+        return [self.actors[name] for pair in pokes for name in pair if name in self.actors]
 
     def _check_new_beginning(self, begun, results, is_whole):
         self.must_begin_again = False
