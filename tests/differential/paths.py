@@ -52,7 +52,8 @@ SUBJECTS = tuple(f"compared: {title}" for title in (
     "twin mappings", "large mappings", "many mappings", "locked mappings", "grown mappings", "corrected files",
     MAPPED_FLOCK, "unloaded libraries", "long transfers", "restarting readers", "own tables", "rewound listings",
     "busy pipes", "cpu clocks", "moved descriptors", "pool workers", "conflicts", "changed contents",
-    "changed attributes", "changed links", "changed listings", "changed missing names", "cold inputs", "cached inputs"))
+    "changed attributes", "changed links", "changed listings", "changed missing names", "cold inputs", "cached inputs",
+    "call outputs", "kernel state"))
 REQUIRED = (*SERVED, *UNDONE.values(), "delegation: a file from before a move", *EVENTS, *TRANSFERS, *CHECKPOINTS,
             REPEATED_PROGRESS, *IN_CONTAINERS, *SAVES, *SUBJECTS, *OWN_WORK, MIDWAY, TWO_TASKS, OWN_SNAPSHOT,
             LOST_TRIAL)

@@ -37,6 +37,19 @@ def call_outputs(disturbances):
             do(FIRST, "run $tools/outputs")]
 
 
+def kernel_state(disturbances):
+    """The kernel keeps this state for a process, and no file shows it."""
+    chance, limit = disturbances.chance, 0
+    looks = ["is-on-own-cpu", "child masked-term", "sparse-sum", "locks-new-pages"]
+    steps = [disturbances.departure()]
+    for _ in range(4):
+        limit += chance.randrange(1000, 2000)
+        steps += [do(FIRST, f"sparse-write {chance.randrange(128)} {chance.randrange(1, 100)}",
+                     f"lock-new-pages {chance.randrange(2)}", f"cpu-limit {chance.choice([limit, -1])}"),
+                  disturbances.placement(), do(FIRST, *looks), *disturbances.maybe(), do(FIRST, *looks)]
+    return steps
+
+
 def pool_workers(disturbances):
     """A large process that shares a semaphore has its writes tracked from its arrival, before its first checkpoint."""
     chance, child = disturbances.chance, CHILDREN[0]
@@ -71,6 +84,7 @@ def subjects_of(seed, place, recover):
               own_tables: seed % 11 == 8,
               cpu_clocks: seed % 13 == 2,
               call_outputs: seed % 13 == 4,
+              kernel_state: seed % 13 in (1, 6),
               moved_descriptors: seed % 7 in (2, 5),
               pool_workers: seed % 7 == 0 and recover == "auto"}
     return [subject for subject, is_wanted in wanted.items() if is_wanted]

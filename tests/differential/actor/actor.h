@@ -15,7 +15,8 @@ typedef struct {
 // Each table ends with an empty entry.
 extern const Operation file_operations[], directory_operations[], process_operations[], semaphore_operations[],
     table_operations[], usage_operations[], ballast_operations[], poll_operations[], view_operations[],
-    library_operations[], stream_operations[], own_table_operations[], own_state_operations[];
+    library_operations[], stream_operations[], own_table_operations[], own_state_operations[],
+    kernel_state_operations[];
 
 // Jobs name descriptors by slots. An empty slot holds -1.
 extern int slots[kSlots];

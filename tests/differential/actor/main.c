@@ -76,10 +76,10 @@ long close_after(int fd, long result) {
 }
 
 static const Operation* find_operation(const char* name) {
-    const Operation* tables[] = {file_operations,     directory_operations, process_operations, semaphore_operations,
-                                 usage_operations,    ballast_operations,   table_operations,   poll_operations,
-                                 view_operations,     library_operations,   stream_operations,  own_table_operations,
-                                 own_state_operations};
+    const Operation* tables[] = {file_operations,      directory_operations,   process_operations, semaphore_operations,
+                                 usage_operations,     ballast_operations,     table_operations,   poll_operations,
+                                 view_operations,      library_operations,     stream_operations,  own_table_operations,
+                                 own_state_operations, kernel_state_operations};
     for (size_t i = 0; i < sizeof tables / sizeof *tables; i++)
         for (const Operation* each = tables[i]; each->name; each++)
             if (!strcmp(each->name, name)) return each;
