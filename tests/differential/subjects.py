@@ -42,11 +42,14 @@ def kernel_state(disturbances):
     chance, limit = disturbances.chance, 0
     looks = ["is-on-own-cpu", "child masked-term", "sparse-sum", "locks-new-pages"]
     steps = [disturbances.departure()]
-    for _ in range(4):
+    for turn in range(4):
         limit += chance.randrange(1000, 2000)
-        steps += [do(FIRST, f"sparse-write {chance.randrange(128)} {chance.randrange(1, 100)}",
-                     f"lock-new-pages {chance.randrange(2)}", f"cpu-limit {chance.choice([limit, -1])}"),
-                  disturbances.placement(), do(FIRST, *looks), *disturbances.maybe(), do(FIRST, *looks)]
+        changes = [f"lock-new-pages {chance.randrange(2)}", f"cpu-limit {chance.choice([limit, -1])}"]
+        # A guest with so much shared memory gets no checkpoint, so "always" would rightly keep it at home.
+        if turn >= 2 and disturbances.recover != "always":
+            changes[:0] = ["lock-new-pages 0", f"sparse-write {chance.randrange(128)} {chance.randrange(1, 100)}"]
+        steps += [do(FIRST, *changes), disturbances.placement(), do(FIRST, *looks), *disturbances.any(),
+                  do(FIRST, *looks)]
     return steps
 
 
