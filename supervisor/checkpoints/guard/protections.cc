@@ -250,7 +250,9 @@ checkpoint::ProtectionStatus Protections::status_of(Process& p) {
         if (const auto same = present(guest->epoch).undo.inputs().check_unseen_changes(); !same)
             status.exposed_by = same.error().what;
     } else if (!p.state.is_recovering()) {
-        status.exposed_by = guest->exposed_by + (guest->obstacle.empty() ? "" : ", and " + guest->obstacle);
+        status.exposed_by = guest->exposed_by;
+        if (!guest->obstacle.empty() && guest->obstacle != guest->exposed_by)
+            status.exposed_by += ", and " + guest->obstacle;
     }
     return status;
 }
