@@ -26,29 +26,6 @@ template <class Call> size_t moved(Call call, HomeTid tid, void* ours, uint64_t 
     return n > 0 ? static_cast<size_t>(n) : 0;
 }
 
-// The pieces ascend and lie close together. Each costs the kernel about as much as reading all of them, and most of a
-// poll's are there already.
-size_t write_differing(HomeTid tid, std::span<const MemoryPiece> pieces) {
-    const uint64_t start = pieces.front().to.value;
-    Bytes present(pieces.back().to.value + pieces.back().bytes.size() - start);
-    present.resize(moved(process_vm_readv, tid, present.data(), start, present.size()));
-    std::vector<iovec> ours, theirs;
-    std::vector<size_t> indices;
-    for (auto [index, piece] : pieces | std::views::enumerate) {
-        auto there = present | std::views::drop(piece.to.value - start) | std::views::take(piece.bytes.size());
-        if (std::ranges::equal(there, piece.bytes)) continue;
-        ours.push_back({const_cast<std::byte*>(piece.bytes.data()), piece.bytes.size()});
-        theirs.push_back({reinterpret_cast<void*>(piece.to.value), piece.bytes.size()});
-        indices.push_back(static_cast<size_t>(index));
-    }
-    auto left = process_vm_writev(tid.value, ours.data(), ours.size(), theirs.data(), theirs.size(), 0);
-    for (size_t index : indices) {
-        left -= std::ssize(pieces[index].bytes);
-        if (left < 0) return index;
-    }
-    return pieces.size();
-}
-
 }  // namespace
 
 size_t ProcessMemory::read(GuestAddr from, std::span<std::byte> out) {
@@ -70,17 +47,21 @@ size_t ProcessMemory::write(GuestAddr to, View in) {
 }
 
 size_t ProcessMemory::write_pieces(std::span<const MemoryPiece> pieces) {
-    auto are_close = [](const MemoryPiece& one, const MemoryPiece& next) {
-        constexpr uint64_t kWidestGap = 64;
-        return next.to.value - (one.to.value + one.bytes.size()) <= kWidestGap;
-    };
+    if (pieces.size() < 2) return GuestMemory::write_pieces(pieces);
     size_t done = 0;
-    for (auto neighbours : pieces | std::views::chunk_by(are_close))
-        for (std::span<const MemoryPiece> batch : neighbours | std::views::chunk(IOV_MAX)) {
-            size_t written = batch.size() < 4 ? GuestMemory::write_pieces(batch) : write_differing(tid_, batch);
-            done += written;
-            if (written < batch.size()) return done;
+    for (auto batch : pieces | std::views::chunk(IOV_MAX)) {
+        std::vector<iovec> ours, theirs;
+        for (const auto& [to, bytes] : batch) {
+            ours.push_back({const_cast<std::byte*>(bytes.data()), bytes.size()});
+            theirs.push_back({reinterpret_cast<void*>(to.value), bytes.size()});
         }
+        auto left = process_vm_writev(tid_.value, ours.data(), ours.size(), theirs.data(), theirs.size(), 0);
+        for (const auto& piece : batch) {
+            left -= std::ssize(piece.bytes);
+            if (left < 0) return done;
+            ++done;
+        }
+    }
     return done;
 }
 
