@@ -42,8 +42,8 @@ std::string_view take_name(std::string_view& path) {
 }
 
 // It fails wherever the kernel would have to ask a file system.
-UniqueFd find_in_cache(int directory, std::string_view path) {
-    open_how how{.flags = kPathOnly, .resolve = RESOLVE_CACHED};
+UniqueFd find_in_cache(int directory, std::string_view path, uint64_t resolve = 0) {
+    open_how how{.flags = kPathOnly, .resolve = RESOLVE_CACHED | resolve};
     std::string relative(path.substr(std::min(path.find_first_not_of('/'), path.size())));
     return UniqueFd(static_cast<int>(syscall(SYS_openat2, directory, relative.c_str(), &how, sizeof how)));
 }
@@ -121,12 +121,14 @@ UniqueFd find_local_file(const std::string& path, MountView& mounts) {
     std::string_view rest = text;
     struct statx facts{};
     bool has_tried_cache = false;
+    UniqueFd other_root;  // Absolute links lead to it once the path has passed /proc/PID/root.
     const auto& automounts = own_automounts();
     for (int links = 0; at;) {
         if (!cached_statx(at.get(), "", facts)) return refusal(kServed);
         bool jumps = is_on_procfs(facts);
         if (!jumps && !std::exchange(has_tried_cache, true)) {
-            if (auto found = find_in_cache(at.get(), rest)) at = std::move(found), rest = {};
+            if (auto found = find_in_cache(at.get(), rest, other_root ? RESOLVE_IN_ROOT : 0))
+                at = std::move(found), rest = {};
             continue;
         }
         if (!jumps && mounts.of_file(facts).is_served) return refusal(kServed);
@@ -139,6 +141,7 @@ UniqueFd find_local_file(const std::string& path, MountView& mounts) {
         }
         auto next = jumps ? find_in_procfs(std::exchange(at, {}), name, path)
                           : UniqueFd(openat(at.get(), name.c_str(), kPathOnly | O_NOFOLLOW));
+        if (next && jumps && name == "root") other_root.reset(fcntl(next.get(), F_DUPFD_CLOEXEC, 0));
         if (!next || jumps || !cached_statx(next.get(), "", facts) || !S_ISLNK(facts.stx_mode)) {
             at = std::move(next);
             continue;
@@ -147,7 +150,7 @@ UniqueFd find_local_file(const std::string& path, MountView& mounts) {
         auto bytes = readlinkat(next.get(), "", target.data(), target.size());
         if (bytes <= 0 || ++links > kMostLinks) return refusal(ELOOP);
         rest = text = std::string(target.data(), static_cast<size_t>(bytes)).append(rest);
-        if (target[0] == '/') at.reset(open("/", kPathOnly));
+        if (target[0] == '/') at.reset(other_root ? fcntl(other_root.get(), F_DUPFD_CLOEXEC, 0) : open("/", kPathOnly));
     }
     return at;
 }

@@ -1,10 +1,13 @@
 #include <doctest/doctest.h>
 #include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
 
 #include <atomic>
 #include <filesystem>
 #include <thread>
 
+#include "loader/os/local_files.h"
 #include "loader/os/rooted_paths.h"
 #include "loader/procfs/descriptor_info.h"
 #include "loader/procfs/maps.h"
@@ -12,6 +15,7 @@
 #include "protocol/base/pidfd.h"
 #include "protocol/base/unix_socket.h"
 #include "protocol/event/watched_fd.h"
+#include "remote/process/records/guest_process_memory.h"
 
 using namespace omx;
 
@@ -32,6 +36,46 @@ TEST_CASE("descriptor helpers: a path with .. is found below a root while other 
     }
     CHECK(missed == 0);
     std::filesystem::remove_all(directory);
+}
+
+TEST_CASE("descriptor helpers: an absolute link below another process's root leads to that root") {
+    std::string directory = std::filesystem::temp_directory_path() / "omxsup-rooted-XXXXXX";
+    REQUIRE(mkdtemp(directory.data()));
+    std::filesystem::create_directories(directory + "/omxsup-real/inner");
+    std::filesystem::create_symlink("/omxsup-real", directory + "/link");
+    const pid_t child = fork();
+    REQUIRE(child >= 0);
+    if (child == 0) {
+        if (geteuid() != 0) unshare(CLONE_NEWUSER);
+        if (chroot(directory.c_str()) == 0) raise(SIGSTOP);
+        _exit(1);
+    }
+    int status = 0;
+    REQUIRE(waitpid(child, &status, WUNTRACED) == child);
+    if (WIFSTOPPED(status)) {
+        MountView mounts;
+        CHECK(find_local_file(fmt::format("/proc/{}/root/link/inner", child), mounts).valid());
+        kill(child, SIGKILL);
+        waitpid(child, nullptr, 0);
+    } else {
+        MESSAGE("this user cannot change a process's root");
+    }
+    std::filesystem::remove_all(directory);
+}
+
+TEST_CASE("descriptor helpers: a reply writes bytes that are already there, which makes a private copy") {
+    const UniqueFd file(memfd_create("content", MFD_CLOEXEC));
+    REQUIRE(write(file.get(), "same", 4) == 4);
+    auto* text = static_cast<char*>(mmap(nullptr, 4, PROT_READ | PROT_WRITE, MAP_PRIVATE, file.get(), 0));
+    REQUIRE(text != MAP_FAILED);
+    std::vector<MemoryPiece> pieces;
+    for (size_t i = 0; i < 4; i++)
+        pieces.push_back(
+            {.to = GuestAddr(reinterpret_cast<uint64_t>(text + i)), .bytes = as_view("same").subspan(i, 1)});
+    CHECK(ProcessMemory(HomeTid(getpid())).write_pieces(pieces) == 4);
+    REQUIRE(pwrite(file.get(), "news", 4, 0) == 4);
+    CHECK(std::string_view(text, 4) == "same");
+    munmap(text, 4);
 }
 
 TEST_CASE("descriptor helpers: a file is replaced whole, or stays and gets no draft beside it") {
