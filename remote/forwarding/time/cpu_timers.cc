@@ -67,9 +67,9 @@ SignalFrame soft_limit_claim(const GuestProcess& p) {
 
 // The limit's timer counts the time on all machines, so it is ahead of this kernel. Its value is the soft limit that it
 // stands for. The kernel's limit follows, because children inherit it and the next node gets it.
-static SignalFrame pass_soft_limit(const GuestProcess& p, CpuTimer& timer) {
+static SignalFrame pass_soft_limit(const GuestProcess& p, CpuTimer& timer, uint64_t used_ns) {
     auto& reached = timer.notify.sigev_value.sival_int;
-    reached += timer.overrun;
+    reached = std::max(reached + timer.overrun, static_cast<int>(used_ns / kTimerSecondNs));  // It may have been overdue.
     const SignalFrame claim{p.pid, HomeTid(), soft_limit_signal(reached++)};
     rlimit limit{};
     if (prlimit(p.pid.value, RLIMIT_CPU, nullptr, &limit) < 0) return claim;
@@ -231,7 +231,7 @@ std::optional<uint64_t> Timekeeper::look_at(Process& p, int32_t id, CpuTimer& ti
         uint64_t missed = timer.interval_ns ? (*now - *timer.expires_ns) / timer.interval_ns : 0;
         timer.overrun = static_cast<int>(std::min<uint64_t>(missed, kMaxOverrun));
         if (id == limit_timer(SIGXCPU))
-            link_.send(FrameType::raise, 0, pass_soft_limit(p, timer));
+            link_.send(FrameType::raise, 0, pass_soft_limit(p, timer, *now + p.cpu.home_ns + p.cpu.earlier.total_us() * 1000));
         else if (timer.notify.sigev_notify != SIGEV_NONE)
             link_.send(FrameType::raise, 0, SignalFrame{p.pid, timer.thread, timer_signal(id, timer)});
         if (timer.interval_ns) *timer.expires_ns += (missed + 1) * timer.interval_ns;
