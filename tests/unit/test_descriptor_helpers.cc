@@ -47,7 +47,7 @@ TEST_CASE("descriptor helpers: an absolute link below another process's root lea
     REQUIRE(child >= 0);
     if (child == 0) {
         if (geteuid() != 0) unshare(CLONE_NEWUSER);
-        if (chroot(directory.c_str()) == 0) raise(SIGSTOP);
+        if (chroot(directory.c_str()) == 0 && chdir("/") == 0) raise(SIGSTOP);
         _exit(1);
     }
     int status = 0;
@@ -69,6 +69,7 @@ TEST_CASE("descriptor helpers: a reply writes bytes that are already there, whic
     auto* text = static_cast<char*>(mmap(nullptr, 4, PROT_READ | PROT_WRITE, MAP_PRIVATE, file.get(), 0));
     REQUIRE(text != MAP_FAILED);
     std::vector<MemoryPiece> pieces;
+    pieces.reserve(4);
     for (size_t i = 0; i < 4; i++)
         pieces.push_back(
             {.to = GuestAddr(reinterpret_cast<uint64_t>(text + i)), .bytes = as_view("same").subspan(i, 1)});
